@@ -16,7 +16,11 @@ from itertools import chain, repeat
 from typing import Any, Final
 
 from ...consensus.audit.anonymization_review_claims import DeclaredReview
-from ...consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
+from ...consensus.audit.declared_image_kind import (
+    COVERED_FACES_DETAIL,
+    REPLACED_FACES_DETAIL,
+    stand_in_details,
+)
 from ...consensus.base.hashing import HASH_BYTES, sha256
 from ..errors import FileRejected, MarkError
 from ..marks.generator_model import Model
@@ -177,6 +181,12 @@ class AnonymizationRecord:
             "faces_replaced": sum(len(entry.replaced) for entry in entries),
             "faces_filled": sum(len(entry.filled) for entry in entries),
         }
+        if not details["faces_replaced"]:
+            del details["steering"]
+            details |= {
+                "method": "faces erased and covered; metadata removed",
+                **dict([COVERED_FACES_DETAIL]),
+            }
         if boxes := sum(len(entry.boxes) for entry in entries):
             details["boxes_covered"] = boxes
         details |= stand_in_details(entry.method.stand_ins for entry in entries)

@@ -166,7 +166,10 @@ def mark_photograph(
     data, entry = done.data or (job.earlier and job.earlier[0]), done.entry
     if not data or sha256(data) != entry.file_hash:
         return None
-    marked = marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
+    if entry.replaced:
+        marked = marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
+    else:
+        marked = marker.for_covered_faces().mark(data)
     entry = replace(entry, file_hash=sha256(marked.data))
     return FinishedPhotograph(
         entry=entry,

@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import describe_review
+from ...consensus.audit.model_terms import model_terms
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
@@ -31,6 +32,13 @@ YEAR_9999_MS: Final = 253_402_300_799_000
 def review(claim: Mapping[str, Any]) -> str:
     """Return a phrase that says whether a person reviewed an anonymised photograph, according to its registration."""
     return describe_review(claim["model"]["details"].items(), bytes.fromhex(claim["pixel_hash"]))
+
+
+def terms_of_use(stage: object) -> str | None:
+    """Return the terms on which a model's images may be used, or None if the page shows no model or no terms."""
+    if isinstance(stage, Mapping) and "details" in stage:
+        return model_terms(stage["artifact"], stage["details"])
+    return None
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:
@@ -87,7 +95,9 @@ def environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
+    made.filters.update(
+        short=short, when=when, iso=iso, count=count, size=size, ago=ago, terms_of_use=terms_of_use
+    )
     made.tests.update(
         replaced_faces=claims_replaced_faces, covered_faces=claims_covered_faces, composite=claims_composite
     )

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -99,6 +100,39 @@ def test_a_mark_says_composite_and_detect_reads_it(node: ApiThread, crops, tmp_p
     assert "soft-binding" not in json.dumps(manifest)
     assert '"look"' not in json.dumps(manifest)
     assert output(capsys, "detect", result)["headline"].startswith(f"This image is a {PHRASE}")
+
+
+@pytest.mark.parametrize("has_record", [True, False])
+def test_a_photograph_with_covers_only_is_never_called_generated(
+    node: ApiThread, photos, tmp_path, capsys: Capture, has_record
+) -> None:
+    out, covered = tmp_path / "out", "photograph with covered faces"
+    (tmp_path / "blurred.png").write_bytes(file_of(scene(400, 300, (200, 50, 40))))
+    with marking.marker() as marker:
+        anonymize_files(photos / "party.png", out, DETECTOR, marker=marker)
+        anonymize_files(tmp_path / "blurred.png", out, DETECTOR, marker=marker, replace=False, cover="blur")
+    file = out / "blurred.png"
+    assert not re.search(b"(?i)AlgorithmicMedia|synthetic|face replacement|replaced", file.read_bytes())
+    assert output(capsys, "detect", str(file), code=1)["headline"].startswith(f"This image is a {covered}")
+    if not has_record:
+        (out / "anonymization.json").unlink()
+    node.node.blocks_after_submit = 1
+    assert len(output(capsys, *submit(out, "--wait", "1"))["batches"]) == 2
+
+    assert output(capsys, "audit", str(out / "party.png"))["headline"].startswith(PHRASE)
+    audit = output(capsys, "audit", str(file))
+    story = audit["claims"][0]["story"]
+    assert (audit["headline"], story["public"]) == (f"{covered}: registered, verified", False)
+    assert story["model"]["details"].items() >= {"content": PHRASE, "faces": "covered"}.items()
+    assert (story["model"]["name"], "steering" in story["model"]["details"]) == (
+        "facechain face covers",
+        False,
+    )
+    assert (run(["audit", str(file)]), run(["detect", str(file)])) == (0, 1)
+    shown = page(node, f"/image/{story['pixel_hash']}").decode().partition("<main")[2]
+    for text in (capsys.readouterr().out, shown):
+        assert covered in text
+        assert not re.search("AI-generated|with replaced|synthetic", text), text
 
 
 @pytest.mark.parametrize("options", [(), ("--unpublished",)])

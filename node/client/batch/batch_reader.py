@@ -22,12 +22,12 @@ from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
-from .image_folder import SizeRun, read_images_of
+from .image_folder import SizeRun, disclosures_of, read_images_of
 from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
-from .recognize_anonymized import select_anonymized
+from .recognize_anonymized import select_anonymized, with_stages
 from .watermark_seeds_and_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ RECORDS_FILE: Final = "records.bin"
 PERCEPTUAL_FILE: Final = "perceptual.bin"
 STAGE_FILE: Final = "stage.json"
 IMAGES: Final = "images/"
-SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE})
+SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, "metadata.jsonl"})
 """Metadata files that `facechain generate` and `facechain mark` write next to their images."""
 
 MANIFEST_BYTES_MAX: Final = 2**28
@@ -117,6 +117,8 @@ class BatchFolder:
     """For anonymised photographs, the file hashes of the generated portraits that supplied new faces."""
     composites: tuple[tuple[int, bool], ...] = ()
     """Whether the images are declared only partly AI-generated, as (number of consecutive images, answer) pairs."""
+    models: tuple[tuple[int, str], ...] = ()
+    """If `model` does not apply to all images: (number of consecutive images, label in `stages`) pairs."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -236,21 +238,13 @@ def _read_plain(
         litter=source.litter,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
-        disclosures=_disclosures(source, images),
+        disclosures=disclosures_of(source, images),
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
     if replacement is not None:
-        return replace(folder, public=False, stages=(replacement,), model=replacement.label)
+        return with_stages(folder, images, replacement)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     return _with_marked_model(replace(folder, composites=kinds), {image.model for image in images})
-
-
-def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    found: dict[str, list[str]] = {}
-    for image in images:
-        for what in image.disclosures:
-            found.setdefault(what, []).append(source.describe(image.name))
-    return tuple((what, tuple(names)) for what, names in found.items())
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:

@@ -15,7 +15,13 @@ from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, 
 from ....media.pixels.png_batch_decoder import has_only_pixels
 from ....media.pixels.png_batch_hashing import hash_png_batch
 from .batch_rejection import BatchRejected
-from .watermark_reading import WatermarkFacts, examine_watermark, read_model, read_stand_ins
+from .watermark_reading import (
+    WatermarkFacts,
+    examine_watermark,
+    read_model,
+    read_stand_ins,
+    states_covered_faces,
+)
 
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
@@ -52,6 +58,8 @@ class ImageFacts:
     """Descriptions of the kinds of private data found in the image's metadata."""
     is_composite: bool = False
     """Whether the image's metadata says that it is only partly AI-generated."""
+    has_covered_faces: bool = False
+    """Whether the image is a photograph whose faces `facechain anonymize` only covered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,6 +134,7 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         stand_ins=read_stand_ins(file.data),
         disclosures=_disclosures(file.data),
         is_composite=_is_composite(file.data),
+        has_covered_faces=states_covered_faces(file.data),
     )
 
 

@@ -82,7 +82,8 @@ class HashingWorker:
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
     if isinstance(found, BatchRejected):
         return REFUSED
-    if found.watermark or found.model or found.stand_ins or found.disclosures or found.is_composite:
+    kinds = found.is_composite or found.has_covered_faces
+    if found.watermark or found.model or found.stand_ins or found.disclosures or kinds:
         return REFUSED  # `FACTS` has no room for these, so the parent examines the image again
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),

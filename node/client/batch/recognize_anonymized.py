@@ -3,17 +3,25 @@
 The anonymised copy has nearly the same perceptual hash as the original photograph. Publishing that hash would
 link the two, so such images are never registered publicly. They are recognised by the record that the command
 leaves in its output folder, or else by their C2PA manifests.
+
+Photographs whose faces were only covered get a stage of their own, which names no generative model.
 """
 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
+from itertools import groupby
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.anonymization_review_claims import review_details
-from ....consensus.audit.declared_image_kind import REPLACED_FACES_DETAIL, stand_in_details
+from ....consensus.audit.declared_image_kind import (
+    COVERED_FACES_DETAIL,
+    REPLACED_FACES_DETAIL,
+    stand_in_details,
+)
 from ....media.anonymization.anonymization_json import (
     MODEL_NAME,
     RECORD_BYTES_MAX,
@@ -25,10 +33,16 @@ from ....media.files.file_sources import Source, read_path
 from ....media.marks.generator_model import Model
 from ....media.marks.refuse_anonymized_images import record_above
 from .batch_rejection import BatchRejected
+from .decode_and_hash import ImageFacts
 from .image_folder import PlainImages
 from .image_list_as_folder import ListedImages
 from .provenance_stages import StageDraft, model_stage
 
+if TYPE_CHECKING:
+    from .batch_reader import BatchFolder
+
+COVERS_LABEL: Final = "covers"
+COVERS_NAME: Final = "facechain face covers"
 METHODS_MAX: Final = 15
 """Maximum number of anonymiser set-ups (model weights and replacement faces) that one batch's images may come from.
 
@@ -38,10 +52,10 @@ The batch's provenance statement has room to list only this many.
 
 def select_anonymized(
     path: Path, source: Source, found: PlainImages
-) -> tuple[PlainImages, StageDraft] | None:
-    """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced.
+) -> tuple[PlainImages, tuple[StageDraft, ...]] | None:
+    """If a folder holds output of `facechain anonymize`, select the images in which a face was replaced or covered.
 
-    Return those images, and an unsigned provenance statement that describes the anonymisation. Every other
+    Return those images, and the unsigned stages that describe the anonymisation. Every other
     image is omitted, because it may be an original photograph or have the pixels of one. Return None if the
     folder holds no such output.
 
@@ -52,7 +66,13 @@ def select_anonymized(
     if record is None:
         return _by_manifests(path, found)
     results = {entry.file_hash: entry for entry in record.images.values() if entry.has_faces}
-    images = tuple(image for image in found.images if image.file_hash in results)
+    images = _grouped(
+        [
+            replace(image, has_covered_faces=not results[image.file_hash].replaced)
+            for image in found.images
+            if image.file_hash in results
+        ]
+    )
     if not images:
         raise BatchRejected(
             f"{path} has no image in which facechain anonymize replaced a face",
@@ -60,15 +80,45 @@ def select_anonymized(
         )
     others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
     left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})
-    details = record.details(frozenset(image.file_hash for image in images))
-    details += tuple(
-        review_details({image.pixel_hash: results[image.file_hash].review for image in images}).items()
-    )
+    stages = []
+    for group in _by_kind(images):
+        details = record.details(frozenset(image.file_hash for image in group))
+        reviews = {image.pixel_hash: results[image.file_hash].review for image in group}
+        used = (results[image.file_hash].method for image in group)
+        counts = Counter((method.weights, method.stand_ins) for method in used)
+        details += tuple(review_details(reviews).items())
+        stages.append(_covers_stage(details) if group[0].has_covered_faces else _stage(path, counts, details))
     methods = [results[image.file_hash].method for image in images]
-    stage = _stage(path, Counter((method.weights, method.stand_ins) for method in methods), details)
     sets = [record.stand_in_sets.get(digest) for digest in {method.stand_ins for method in methods} if digest]
     portraits = frozenset(file for files in sets if files for file in files) if all(sets) else frozenset()
-    return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), stage
+    return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), tuple(stages)
+
+
+def with_stages(
+    folder: BatchFolder, images: Sequence[ImageFacts], stages: tuple[StageDraft, ...]
+) -> BatchFolder:
+    """Make a batch of anonymised `images` private, and assign each the one of `stages` that describes it."""
+    labels = (COVERS_LABEL if image.has_covered_faces else stages[0].label for image in images)
+    runs = tuple((len(list(run)), label) for label, run in groupby(labels))
+    return replace(
+        folder, public=False, stages=stages, model=stages[0].label, models=runs if len(runs) > 1 else ()
+    )
+
+
+def _grouped(images: Sequence[ImageFacts]) -> tuple[ImageFacts, ...]:
+    """Among images of one size, put those with covered faces last, so that they need few statements."""
+    runs = groupby(images, key=lambda image: (image.width, image.height))
+    return tuple(image for _, run in runs for image in sorted(run, key=lambda image: image.has_covered_faces))
+
+
+def _by_kind(images: Sequence[ImageFacts]) -> list[list[ImageFacts]]:
+    """Return the images with replaced faces and those with covers only, without an empty group."""
+    groups = ([image for image in images if image.has_covered_faces is kind] for kind in (False, True))
+    return [group for group in groups if group]
+
+
+def _covers_stage(details: tuple[tuple[str, str], ...]) -> StageDraft:
+    return replace(model_stage(Model(name=COVERS_NAME)), label=COVERS_LABEL, details=tuple(sorted(details)))
 
 
 def _record_of(path: Path, source: Source, found: PlainImages) -> AnonymizationRecord | None:
@@ -107,18 +157,30 @@ def _record_above(path: Path, source: Source) -> AnonymizationRecord | None:
     )
 
 
-def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
-    models = [image.model for image in found.images if image.model and image.model.name == MODEL_NAME]
-    if not models:
+def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, tuple[StageDraft, ...]] | None:
+    marked = [
+        image
+        for image in found.images
+        if image.has_covered_faces or (image.model and image.model.name == MODEL_NAME)
+    ]
+    if not marked:
         return None
-    if len(models) < len(found.images):
+    if len(marked) < len(found.images):
         raise BatchRejected(
             f"{path} has photographs with replaced faces among other images",
             advice="submit those by themselves",
         )
-    stand_ins = [image.stand_ins for image in found.images]
-    counts = Counter(zip((model.weights for model in models), stand_ins, strict=True))
-    return found, _stage(path, counts, (REPLACED_FACES_DETAIL, *stand_in_details(stand_ins).items()))
+    stages = []
+    for group in _by_kind(marked):
+        if group[0].has_covered_faces:
+            stages.append(_covers_stage((REPLACED_FACES_DETAIL, COVERED_FACES_DETAIL)))
+        else:
+            counts = Counter(
+                (image.model.weights if image.model else None, image.stand_ins) for image in group
+            )
+            stand_ins = stand_in_details(image.stand_ins for image in group)
+            stages.append(_stage(path, counts, (REPLACED_FACES_DETAIL, *stand_ins.items())))
+    return replace(found, images=_grouped(marked)), tuple(stages)
 
 
 def _stage(

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.audit.declared_image_kind import STAND_INS
+from ....consensus.audit.declared_image_kind import COVERED_FACES, STAND_INS
 from ....consensus.base.errors import DecodeError
 from ....media.errors import MarkError
 from ....media.pixels.pixel_hashing import Pixels
@@ -90,6 +90,15 @@ def read_stand_ins(data: bytes) -> str | None:
         return digest if re.fullmatch(r"[0-9a-f]{64}", digest) else None
     except (MarkError, TypeError, ValueError):
         return None
+
+
+def states_covered_faces(data: bytes) -> bool:
+    """Return whether the file's newest facechain manifest says that it is a photograph with covered faces."""
+    if COVERED_FACES.encode() not in data:
+        return False
+    from ....media.marks.manifest_builder import CONTENT
+
+    return next(iter(_registrations(data)), {}).get(CONTENT) == COVERED_FACES
 
 
 def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> bytes | None:

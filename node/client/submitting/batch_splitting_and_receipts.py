@@ -62,7 +62,7 @@ def make_draft(
     stages, model = folder.stages, folder.model
     if public and unpublished:
         stages, model = mark_unpublished(stages, model)
-    models: tuple[tuple[int, str | None], ...] = ()
+    models: tuple[tuple[int, str | None], ...] = folder.models
     if len(folder.composites) > 1:
         stages, flagged = mark_composite(stages, model, keep_original=True)
         models = tuple(

@@ -36,11 +36,12 @@ async def with_stand_in_source(client: NodeApi, folder: BatchFolder) -> BatchFol
         return replace(folder, warnings=(*folder.warnings, warning))
     if not batches:
         return folder
-    (stage,) = folder.stages
+    stage, *others = folder.stages
     source = "; ".join(dict.fromkeys(sources)).encode()[:MAX_VALUE_BYTES].decode(errors="ignore")
     details = tuple((key, source if key == STAND_INS_SOURCE else text) for key, text in stage.details)
     return replace(
-        folder, stages=(replace(stage, inputs=tuple(batch.id.hex() for batch in batches), details=details),)
+        folder,
+        stages=(replace(stage, inputs=tuple(batch.id.hex() for batch in batches), details=details), *others),
     )
 
 
