@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.failed_files import raise_failures
 from ..common.generator_options import folders_are_people_option
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say
@@ -17,11 +16,13 @@ from ..common.ray_options import EngineOptions, engine_options
 from ..common.submit_image_batch import bars
 from ..errors import UsageError
 from .face_options import FaceOptions, face_options
+from .output_options import output_options
+from .report import counted, print_report
 from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
     from ...gan.data.datasets import FaceSet
-    from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
+    from ...media.anonymization.conversion.output_options import OutputOptions
     from ...media.anonymization.detection import Detector
     from ...media.anonymization.painter import FacePainter
     from ...media.anonymization.stand_ins.portraits import StandIns
@@ -43,6 +44,7 @@ class _PathOrUrl(click.Path):
         "facechain anonymize photos/ --out public/",
         "facechain anonymize photos/ --out public/ --review",
         "facechain anonymize photos/ --out public/ --no-replace --cover blur --sensitivity high",
+        "facechain anonymize photos/ --out web/ --max-size 1600 --format jpeg --quality 85",
         "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
         "facechain anonymize portraits/ --out public/ --stand-ins generated/",
         "facechain anonymize s3://photos/raw --out s3://photos/public --engine ray --ray-address HOST:PORT",
@@ -93,6 +95,7 @@ class _PathOrUrl(click.Path):
     is_flag=True,
     help="Keep author, credit, copyright and resolution. Place and date still go.",
 )
+@output_options
 @review_options
 @click.option("--mark", is_flag=True, help="Sign each result with a C2PA manifest (needs the extra 'c2pa').")
 @mark_signer_options
@@ -110,6 +113,7 @@ def anonymize(
     weights: Path | None,
     stand_ins: Path | None,
     keep_credit: bool,
+    output: OutputOptions,
     review: bool,
     decisions: Path | None,
     mark: bool,
@@ -129,9 +133,11 @@ def anonymize(
     from ...media.anonymization.anonymize_review_and_mark import Anonymizer
     from ...media.anonymization.face_covers import Cover
     from ...media.anonymization.painter import FacePainter
+    from ...media.files.s3_folders import location_of
     from ...media.marks.manifest_builder import Origin
 
     fits_k = faces.aligned and not (no_steering or faces.no_replace or keep_credit or review or decisions)
+    fits_k = fits_k and not (output.max_size or output.file_format or output.quality)
     is_local = cluster.engine == "local" and all(isinstance(path, Path) for path in (*photos, out))
     _check_k(k, fits_k=fits_k and is_local and len(photos) == 1, folders_are_people=folders_are_people)
     _check_signer(mark_signer, mark=mark)
@@ -154,11 +160,12 @@ def anonymize(
             cover=Cover(faces.cover),
             replace=not faces.no_replace,
             keep_credit=keep_credit,
+            output=output,
         )
         report = run_and_review(
             photos, out, anonymizer, data_dir, decisions, cluster=cluster, opens_page=review
         )
-    _print(report, as_json=as_json)
+    print_report(report, location_of(out), as_json=as_json)
 
 
 def _check_signer(signer: MarkSigner, *, mark: bool) -> None:
@@ -170,7 +177,7 @@ def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
     if k is not None and not fits_k:
         raise UsageError(
             "--k needs --aligned and one folder or zip archive, and cannot go with --no-steering, --no-replace, "
-            "--keep-credit, --review, --decisions, Ray or S3"
+            "--keep-credit, --max-size, --format, --quality, --review, --decisions, Ray or S3"
         )
     if folders_are_people and k is None:
         raise UsageError("--folders-are-people is used only with --k")
@@ -215,101 +222,7 @@ def _release(
         "people_source": str(faces.people_source),
         "warnings": [warning] if warning else [],
     }
-    line = f"{_counted(len(groups), 'synthetic face')} for {sum(sizes):,} people, at least {min(sizes):,} each, in {out}"
+    line = f"{counted(len(groups), 'synthetic face')} for {sum(sizes):,} people, at least {min(sizes):,} each, in {out}"
     emit(content, as_json=as_json, lines=[line])
     if warning:
         say(f"warning: {warning}")
-
-
-def _print(report: AnonymizationReport, *, as_json: bool) -> None:
-    """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
-    from ...media.anonymization.contact_sheet import LIMITS
-
-    content = {
-        "images": [_file_json(file) for file in report.files],
-        "without_face": [str(file.result) for file in report.without_face],
-        "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
-        "contact_sheet": report.contact_sheet and str(report.contact_sheet),
-    }
-    new = [file for file in report.files if not file.is_from_earlier_run]
-    lines = [f"{file.result}: {_outcome(file)}" for file in sorted(new, key=lambda file: not file.faces)]
-    if earlier := len(report.files) - len(new):
-        lines.insert(0, f"{_counted(earlier, 'image')} already finished by an earlier run")
-    emit(content, as_json=as_json, lines=lines)
-    for file in report.files:
-        for note in file.notes:
-            say(f"note: {file.result}: {note}")
-        for warning in () if file.is_checked else file.warnings:
-            say(f"warning: {file.result}: {warning}")
-    if report.without_face:
-        say(
-            f"warning: no face was found in {_counted(len(report.without_face), 'image')}; only metadata was removed"
-        )
-    _warn_of_other_options(report)
-    if rewritten := sum(file.is_rewritten for file in report.files):
-        say(
-            f"note: {_counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
-            "you had registered one with other pixels, submit it again and retract the earlier registration."
-        )
-    checked = sum(file.is_checked for file in report.files)
-    if checked:
-        say(f"A person has checked {checked:,} of {_counted(len(report.files), 'image')}.")
-    if checked < len(report.files):
-        say(
-            f"Look for missed faces before you publish: add --review, or open {report.contact_sheet}. {LIMITS}"
-        )
-    raise_failures((item.source, item.error) for item in report.failed)
-
-
-def _warn_of_other_options(report: AnonymizationReport) -> None:
-    for name, option in (("replace", "--no-replace"), ("cover", "--cover"), ("keep_credit", "--keep-credit")):
-        if files := [file for file in report.files if name in file.other_options]:
-            say(
-                f"warning: another choice of {option} stays in {_counted(len(files), 'earlier result')}, such as "
-                f"{files[0].result}. To apply the new choice, choose another --out, or delete the results and run "
-                "the command again."
-            )
-
-
-def _file_json(file: AnonymizedFile) -> dict[str, Any]:
-    return {
-        "image": file.source,
-        "result": str(file.result),
-        "faces": [
-            {
-                "box": list(face.box),
-                "replaced": face.is_replaced,
-                "fill_reason": face.fill_reason,
-                "stand_in": face.has_stand_in,
-            }
-            for face in file.faces
-        ],
-        "boxes": file.boxes,
-        "kept": file.kept,
-        "checked": file.is_checked,
-        "rewritten": file.is_rewritten,
-        "marked": file.is_marked,
-        "from_earlier_run": file.is_from_earlier_run,
-        "other_options": list(file.other_options),
-        "notes": list(file.notes),
-        "warnings": list(file.warnings),
-    }
-
-
-def _outcome(file: AnonymizedFile) -> str:
-    from ...media.anonymization.cover_reasons import explain_fills
-
-    replaced = sum(face.is_replaced for face in file.faces)
-    phrases = [f"{_counted(replaced, 'face')} replaced"] if replaced else []
-    if stand_ins := sum(face.has_stand_in for face in file.faces):
-        phrases[0] += f" ({stand_ins:,} from stand-ins)"
-    phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
-    if file.boxes:
-        phrases.append(f"{_counted(len(file.boxes), 'rectangle')} covered")
-    if file.kept:
-        phrases.append(f"{_counted(len(file.kept), 'real face')} kept")
-    return ", ".join(phrases) or "no face found"
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

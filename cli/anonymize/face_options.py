@@ -74,7 +74,7 @@ def face_options(command: Callable[..., object]) -> Callable[..., object]:
             "--cover",
             type=click.Choice(("blur", "mosaic", "fill")),
             default="fill",
-            help="What hides a face that is not replaced. A fill continues the surrounding colours.",
+            help="What hides a face that is not replaced. A fill is a grey oval, which takes nothing from the face.",
         ),
         click.option("--no-replace", is_flag=True, help="Cover every face instead of painting a new one."),
     )

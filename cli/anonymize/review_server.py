@@ -76,6 +76,7 @@ class ReviewServer:
         """Serve the review page on a free port during an `async with` block. On exit, wait for open requests."""
         app, photograph = web.Application(middlewares=[self._guard]), r"/{token}/photographs/{number:\d{1,9}}"
         app.router.add_get("/{token}/photographs", self._overview)
+        app.router.add_get("/{token}/folder", self._folder)
         app.router.add_get(photograph, self._view)
         app.router.add_put(photograph, self._decide)
         app.router.add_get(photograph + "/original", self._image)
@@ -125,6 +126,9 @@ class ReviewServer:
 
     async def _overview(self, _request: web.Request) -> web.Response:
         return web.json_response(self.session.overview())
+
+    async def _folder(self, _request: web.Request) -> web.Response:
+        return web.json_response(await asyncio.to_thread(self.session.folder_problems))
 
     async def _view(self, request: web.Request) -> web.Response:
         return web.json_response(await asyncio.to_thread(self.session.view, _number(request)))

@@ -94,6 +94,35 @@ class ResultEntry:
     """Whether a person has checked this version of the image."""
     warnings: tuple[str, ...] = ()
     """Warnings that a real face may still be visible in the anonymised image, one sentence each."""
+    dropped: tuple[Box, ...] = ()
+    """The boxes of the detections that stay visible because a person declared them to be no face."""
+    chosen: tuple[tuple[Box, str], ...] = ()
+    """Those of the hidden boxes that a decision asked for, each with its action. A result that is made again keeps them."""
+    uncovered: tuple[Box, ...] = ()
+    """The covers that a decisions file has removed, until a person checks the result."""
+    uncovered_by: str = ""
+    """The digest of the decisions that removed them. The same decisions cannot declare the result checked."""
+    is_reduced: bool = False
+    """Whether the result is smaller than its photograph."""
+    quality: int | None = None
+    """The quality that was asked for, at which corrections are encoded too."""
+
+    @property
+    def hidden(self) -> tuple[Box, ...]:
+        """The boxes of all new faces and covers."""
+        return (*self.replaced, *self.filled, *self.boxes)
+
+    @property
+    def has_no_face(self) -> bool:
+        """Whether nothing was detected or marked in the photograph."""
+        return not (self.hidden or self.kept or self.dropped)
+
+    @property
+    def all_warnings(self) -> tuple[str, ...]:
+        """The `warnings`, and one that names the covers in `uncovered`."""
+        places = ", ".join(str(list(box)) for box in self.uncovered)
+        removed = f"A decisions file removed what an earlier decision had hidden at {places}. Check the image again."
+        return (*self.warnings, removed) if self.uncovered else self.warnings
 
     @property
     def has_faces(self) -> bool:
@@ -102,7 +131,7 @@ class ResultEntry:
         Any other image is never registered, because its pixels may be identical to the original
         photograph's.
         """
-        return bool(self.replaced or self.filled or self.boxes)
+        return bool(self.hidden)
 
     @property
     def review(self) -> DeclaredReview:
@@ -131,6 +160,18 @@ class ResultEntry:
 
     def to_json(self) -> dict[str, Any]:
         """Return the entry as it appears in `anonymization.json`."""
+        optional = {
+            "from_stand_ins": self.from_stand_ins,
+            "boxes": self.boxes,
+            "kept": self.kept,
+            "dropped": self.dropped,
+            "chosen": [{"box": box, "action": action} for box, action in self.chosen],
+            "uncovered": self.uncovered,
+            "uncovered_by": self.uncovered_by,
+            "reduced": self.is_reduced,
+            "quality": self.quality,
+            "warnings": self.warnings,
+        }
         return {
             "sha256": self.file_hash.hex(),
             "width": self.width,
@@ -139,12 +180,9 @@ class ResultEntry:
             "replaced": self.replaced,
             "filled": self.filled,
             "fill_reasons": self.fill_reasons,
-            **({"from_stand_ins": self.from_stand_ins} if self.from_stand_ins else {}),
-            **({"boxes": self.boxes} if self.boxes else {}),
-            **({"kept": self.kept} if self.kept else {}),
             "faces_kept": len(self.kept),
             "checked": self.is_checked,
-            **({"warnings": self.warnings} if self.warnings else {}),
+            **{key: value for key, value in optional.items() if value},
         }
 
 
@@ -165,6 +203,8 @@ class AnonymizationRecord:
 
     `facechain submit` looks these portraits up on the chain.
     """
+    deleted: Mapping[str, ResultEntry] = field(default_factory=dict)
+    """The entries of deleted results that had covers from a review, which apply again if the result is made again."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
         """Describe for the ledger how the images with these file hashes were anonymised.
@@ -181,7 +221,7 @@ class AnonymizationRecord:
             "faces_replaced": sum(len(entry.replaced) for entry in entries),
             "faces_filled": sum(len(entry.filled) for entry in entries),
         }
-        if not details["faces_replaced"]:
+        if entries and not details["faces_replaced"]:
             del details["steering"]
             details |= {
                 "method": "faces erased and covered; metadata removed",
@@ -200,6 +240,8 @@ class AnonymizationRecord:
             content["stand_in_sets"] = [
                 [file.hex() for file in files] for files in self.stand_in_sets.values()
             ]
+        if self.deleted:
+            content["deleted"] = {name: entry.to_json() for name, entry in self.deleted.items()}
         head = json.dumps(content | {"images": {}})
         lines = (entry.line(name, is_first=not at) for at, (name, entry) in enumerate(self.images.items()))
         return b"".join((head.removesuffix("}}").encode(), b"\n", *lines, RECORD_END))
@@ -216,6 +258,7 @@ class AnonymizationRecord:
                 raise ValueError(f"unknown format {content['format']}")
             method = _method(content)
             images = {name: _entry(item, method) for name, item in content["images"].items()}
+            deleted = {name: _entry(item, method) for name, item in content.get("deleted", {}).items()}
             sets = [tuple(map(_digest, files)) for files in content.get("stand_in_sets", ())]
         except _INVALID as problem:
             raise error(
@@ -223,7 +266,10 @@ class AnonymizationRecord:
                 advice="anonymise the photographs again, into a new folder",
             ) from problem
         return cls(
-            method=method, images=images, stand_in_sets={stand_ins_digest(files): files for files in sets}
+            method=method,
+            images=images,
+            deleted=deleted,
+            stand_in_sets={stand_ins_digest(files): files for files in sets},
         )
 
 
@@ -253,10 +299,9 @@ def _method(item: Any) -> AnonymizationMethod:
 
 
 def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
-    optional = (item.get(key, ()) for key in ("from_stand_ins", "boxes", "kept"))
-    replaced, filled, from_stand_ins, covered, kept = (
-        tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in boxes)
-        for boxes in (item["replaced"], item["filled"], *optional)
+    optional = (item.get(key, ()) for key in ("from_stand_ins", "boxes", "kept", "dropped", "uncovered"))
+    replaced, filled, from_stand_ins, covered, kept, dropped, uncovered = (
+        tuple(map(_box, boxes)) for boxes in (item["replaced"], item["filled"], *optional)
     )
     return ResultEntry(
         file_hash=_digest(item["sha256"]),
@@ -271,7 +316,24 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         kept=kept,
         is_checked=item.get("checked") is True,
         warnings=tuple(map(str, item.get("warnings", ()))),
+        dropped=dropped,
+        chosen=tuple((_box(choice["box"]), _hiding(choice["action"])) for choice in item.get("chosen", ())),
+        uncovered=uncovered,
+        uncovered_by=str(item.get("uncovered_by", "")),
+        is_reduced=item.get("reduced") is True,
+        quality=int(item["quality"]) if "quality" in item else None,
     )
+
+
+def _box(values: Any) -> Box:
+    left, top, right, bottom = map(int, values)
+    return left, top, right, bottom
+
+
+def _hiding(action: str) -> str:
+    if action not in {"replace", "blur", "mosaic", "fill"}:
+        raise ValueError(f"unknown action {action}")
+    return action
 
 
 def _digest(text: str) -> bytes:

@@ -3,7 +3,7 @@
 An image that fails is not written. Running again on the same folder skips the finished photographs, and adds
 the others. Only a correction or a new mark replaces a file. The module `anonymize_review_and_mark` does the work on one
 photograph, `parallel` spreads it over processes, and `output_listings` maintains the list of results and the
-contact sheet.
+contact sheet. Every run ends by comparing the whole output folder with that list.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.hashing import sha256
 from ..errors import ConfigError, ExplainedError, OutOfMemoryError
@@ -23,6 +23,7 @@ from ..pixels.limits import ImageRejected
 from .alignment import Box
 from .anonymization_json import SHEET_FILE
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
+from .conversion.output_options import OutputOptions
 from .face_covers import Cover
 from .output_listings import RecordedFolder
 from .painter import shipped_painter
@@ -31,6 +32,7 @@ from .parallel.s3_results import S3Results
 from .parallel.scheduling import Drawn, Workers, draw_all
 from .replacement import CoveredFace
 from .review.apply_decisions import recorded_faces
+from .review.folder_check import FolderCheck, RealFacesError
 from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:
@@ -38,6 +40,12 @@ if TYPE_CHECKING:
     from .detection import Detector
     from .painter import FacePainter
     from .stand_ins.portraits import StandIns
+
+FACES_BACK: Final = "it was changed, and shows real faces or boxes that were hidden"
+FACES_UNKNOWN: Final = (
+    "it was changed and could not be compared with its photograph, so real faces may be back"
+)
+MAKE_AGAIN: Final = "delete it, and run the command with its photograph to make it again with its covers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,13 +75,17 @@ class AnonymizedFile:
     other_options: tuple[str, ...] = ()
     """The names of the options that had other values in the earlier run which wrote this file.
 
-    Only `replace`, `cover` and `keep_credit` are compared.
+    Only `replace`, `cover`, `keep_credit`, `max_size` and `quality` are compared.
     """
+    dropped: tuple[Box, ...] = ()
+    """The boxes of the detections that stay visible because a reviewer declared them to be no face."""
+    is_changed: bool = False
+    """True if another program has changed the file. If that has brought hidden faces back, `faces` is empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RefusedFile:
-    """An image that could not be anonymised, with the reason. Nothing was written for it."""
+    """An image that could not be anonymised, or a file in the output folder that may show real faces, with the reason."""
 
     source: str
     error: ExplainedError | ImageRejected
@@ -87,11 +99,19 @@ class AnonymizationReport:
     failed: tuple[RefusedFile, ...]
     contact_sheet: Path | S3Path | None
     """Path of the HTML page that shows the anonymised images for checking; None if the output folder has none."""
+    folder: FolderCheck = field(default_factory=FolderCheck)
+    """How the whole output folder compares with its record, at the end of the run."""
+    warnings: tuple[str, ...] = ()
+    """Warnings about the output folder's storage, such as old versions in S3."""
 
     @property
     def without_face(self) -> tuple[AnonymizedFile, ...]:
         """The images in which no face was found. Only their metadata was removed, so a person should check them."""
-        return tuple(file for file in self.files if not (file.faces or file.boxes or file.kept))
+        return tuple(
+            file
+            for file in self.files
+            if not (file.faces or file.boxes or file.kept or file.dropped or file.is_changed)
+        )
 
 
 def anonymize_files(
@@ -106,6 +126,9 @@ def anonymize_files(
     cover: Cover = Cover.FILL,
     replace: bool = True,
     keep_credit: bool = False,
+    max_size: int | None = None,
+    file_format: str | None = None,
+    quality: int | None = None,
     decisions: Path | str | None = None,
     review_folder: Path | str | None = None,
     workers: int | None = None,
@@ -123,12 +146,15 @@ def anonymize_files(
         out: a folder or `s3://` URL that is new, empty, or has earlier results of the same `detector` and `steer`.
         detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for aligned face crops.
         steer: as in `anonymize_image`.
-        marker: signs each result with a face as partly generated; see `facechain.media.marks.open_marker`.
+        marker: signs that a result's faces were replaced or covered; see `facechain.media.marks.open_marker`.
         painter: as in `anonymize_image`.
         stand_ins: as in `anonymize_image`.
         cover: as in `anonymize_image`.
         replace: as in `anonymize_image`.
         keep_credit: as in `anonymize_image`.
+        max_size: as in `anonymize_image`.
+        file_format: as in `anonymize_image`. Results get its suffix.
+        quality: as in `anonymize_image`.
         decisions: a decisions file, which corrects single photographs. Earlier results are rewritten to match.
         review_folder: a private folder that remembers decisions and how each result was made. By default
             there is none, or with `decisions` one beside that file. With it, `marker` also signs earlier results.
@@ -150,6 +176,7 @@ def anonymize_files(
         cover=cover,
         replace=replace,
         keep_credit=keep_credit,
+        output=OutputOptions(max_size=max_size, file_format=file_format, quality=quality),
     )
     with open_run(paths, out, anonymizer, _review(review_folder, decisions), on_left_out) as run:
         return run.finish_all(on_progress, Workers(count=workers, engine=engine, ray_address=ray_address))
@@ -171,6 +198,10 @@ class FolderRun:
     folder: RecordedFolder
     anonymizer: Anonymizer
     review: ReviewFolder | None
+    _originals: set[bytes] = field(default_factory=set)
+    """The hashes of this run's photographs in which something is hidden."""
+    _edits: dict[bytes, bool] = field(default_factory=dict)
+    """For the hash of each changed result that was compared with its photograph, whether it shows what was hidden."""
 
     def finish_all(
         self, on_progress: Callable[[str, int, int], object], workers: Workers | None = None
@@ -184,12 +215,42 @@ class FolderRun:
                 results[at] = self._finish(self.images[at], outcome)
         self.folder.flush()
         ordered = [*self._unknown_names(), *(results[at] for at in sorted(results))]
-        has_sheet = any(map(self.folder.has, self.folder.entries)) or self.folder.unrecorded()
-        return AnonymizationReport(
-            files=tuple(item for item in ordered if isinstance(item, AnonymizedFile)),
-            failed=tuple(item for item in ordered if isinstance(item, RefusedFile)),
-            contact_sheet=self.folder.location / SHEET_FILE if has_sheet else None,
+        return self.report(
+            (item for item in ordered if isinstance(item, AnonymizedFile)),
+            (item for item in ordered if isinstance(item, RefusedFile)),
         )
+
+    def report(self, files: Iterable[AnonymizedFile], failed: Iterable[RefusedFile]) -> AnonymizationReport:
+        """Compare the whole output folder with its record, and report that together with `files` and `failed`."""
+        check, location = self.folder.check(), self.folder.location
+        changed = {location / name for name in check.changed}
+        others = (item for item in failed if not isinstance(item.error, RealFacesError))
+        return AnonymizationReport(
+            files=tuple(
+                dataclasses.replace(file, is_changed=True, is_checked=False)
+                if file.result in changed
+                else file
+                for file in files
+            ),
+            failed=(*others, *self._real_faces(check)),
+            contact_sheet=location / SHEET_FILE if self.folder.has_listings() else None,
+            folder=check,
+            warnings=tuple(self.folder.warnings),
+        )
+
+    def _real_faces(self, check: FolderCheck) -> Iterator[RefusedFile]:
+        """Yield an error for each file in the folder that shows what was hidden, or cannot be shown not to."""
+        for name in check.changed:
+            shows_hidden = self._edits.get(self.folder.file_hash(name) or b"")
+            if self.folder.entries[name].has_faces and shows_hidden is not False:
+                error = RealFacesError(FACES_BACK if shows_hidden else FACES_UNKNOWN, hint=MAKE_AGAIN)
+                yield RefusedFile(source=str(self.folder.location / name), error=error)
+        for name in check.other_files if self._originals else ():
+            if self.folder.file_hash(name) in self._originals:
+                error = RealFacesError(
+                    "it is an original photograph with real faces", hint="move it out of the folder"
+                )
+                yield RefusedFile(source=str(self.folder.location / name), error=error)
 
     def _finish(self, image: FoundImage, outcome: Callable[[], Drawn]) -> AnonymizedFile | RefusedFile:
         """Sign and save one anonymised photograph. If calling `outcome` to get it fails, return the error instead."""
@@ -213,17 +274,19 @@ class FolderRun:
                 raise self.folder.taken_error(image)
             earlier = self.folder.read_result(image), self.folder.entries[name]
         job = PhotographJob(
-            photograph=photograph, earlier=earlier, needs_mark=self.anonymizer.marker is not None
+            photograph=photograph,
+            earlier=earlier,
+            deleted=None if earlier else self.folder.deleted.get(name),
+            needs_mark=self.anonymizer.marker is not None,
         )
         if self.review is None:
             return job
-        states = self.review.states(name) if earlier else ()
-        known = {state.entry.file_hash for state in states}
-        if earlier and earlier[1].file_hash not in known and sha256(earlier[0]) not in known:
-            # The result may have been corrected elsewhere, and older decisions must not undo that.
-            self.review.saved.pop(name, None)
         return dataclasses.replace(
-            job, states=states, decisions=self.review.decisions(name), may_rewrite=True
+            job,
+            states=self.review.states(name) if earlier else (),
+            decisions=self.review.given.get(name),
+            saved=None if earlier else self.review.saved.get(name),
+            may_rewrite=True,
         )
 
     def store(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph | None) -> AnonymizedFile:
@@ -246,20 +309,27 @@ class FolderRun:
             self.folder.add(image, done.data, done.entry)
         else:
             self.folder.update(image, done.data, done.entry)
-        if self.review and done.state and (job.decisions or done.entry.boxes or done.entry.kept):
+        is_decided = done.state and any(area.decision for area in done.state.areas)
+        if self.review and done.state and (is_decided or job.decisions or name in self.review.saved):
             self.review.saved[name] = done.state.decisions
+        if done.entry.has_faces:
+            self._originals.add(sha256(job.photograph))
+        if done.is_changed and job.earlier:
+            self._edits[sha256(job.earlier[0])] = done.shows_hidden
         return AnonymizedFile(
             source=image.name,
             result=self.folder.location / name,
-            faces=recorded_faces(done.entry),
+            faces=() if done.shows_hidden else recorded_faces(done.entry),
             is_marked=done.is_marked,
             notes=done.notes,
             is_from_earlier_run=done.data is None,
             is_rewritten=job.earlier is not None and done.data is not None,
-            boxes=done.entry.boxes,
+            boxes=() if done.shows_hidden else done.entry.boxes,
             kept=done.entry.kept,
             is_checked=done.entry.is_checked,
-            warnings=done.entry.warnings,
+            warnings=done.entry.all_warnings,
+            dropped=done.entry.dropped,
+            is_changed=done.is_changed,
             other_options=done.other_options,
         )
 
@@ -303,4 +373,5 @@ def open_run(
         nullcontext() if review is None else review.opened(),
         open_images(sources, skip=target, follow_links=True, on_left_out=on_left_out) as images,
     ):
-        yield FolderRun(images=images, folder=folder, anonymizer=anonymizer, review=review)
+        renamed = list(map(anonymizer.output.renamed, images))
+        yield FolderRun(images=renamed, folder=folder, anonymizer=anonymizer, review=review)

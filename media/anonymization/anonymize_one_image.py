@@ -14,6 +14,7 @@ from ..errors import ConfigError
 from ..formats.identification import GIF
 from ..pixels.full_depth_frame import OPAQUE, flatten
 from .alignment import Array, Box, clipped
+from .conversion.output_options import OutputOptions, Size, scaled_findings
 from .credit_and_panorama_metadata import Projection
 from .detection import AlignedCrop, Detector, Face, FaceSearch, Findings
 from .detection.panorama import find_sphere, search_panorama
@@ -35,7 +36,7 @@ class AnonymizedImage:
     """The result of `anonymize_image`: an image whose faces are replaced and whose metadata is removed."""
 
     data: bytes
-    """The new file's bytes, in the original's format."""
+    """The new file's bytes, by default in the original's format."""
     width: int
     height: int
     faces: tuple[CoveredFace, ...]
@@ -63,6 +64,9 @@ def anonymize_image(
     cover: Cover = Cover.FILL,
     replace: bool = True,
     keep_credit: bool = False,
+    max_size: int | None = None,
+    file_format: str | None = None,
+    quality: int | None = None,
 ) -> AnonymizedImage:
     """Replace every face of an image with a synthetic one, or cover it.
 
@@ -78,9 +82,12 @@ def anonymize_image(
         stand_ins: generated portraits, from `open_stand_ins`. A face wider than 105 pixels is then replaced
             with that of a random portrait that fits.
         rng: for repeatable results; by default every call draws new faces.
-        cover: what a face gets if it is not replaced: `"fill"` (the surrounding colours), `"blur"` or `"mosaic"`.
+        cover: what a face gets if it is not replaced: `"fill"` (a grey oval), `"blur"` or `"mosaic"`.
         replace: if False, every face is covered.
         keep_credit: keep the author, credit, copyright and resolution that the file states.
+        max_size: reduce the result to at most this many pixels on its longer side. Faces are searched before.
+        file_format: `"jpeg"`, `"png"`, `"webp"` or `"avif"`; by default the format of `data`.
+        quality: of a lossy format, from 1 to 100; by default 92.
 
     Raises:
         ImageRejected: `data` is not an image, is damaged, exceeds a limit, or has several frames or pages.
@@ -91,8 +98,9 @@ def anonymize_image(
             "this photograph is also one of the stand-ins, so it could get its own face back",
             hint="use only generated portraits as stand-ins",
         )
-    image, rng = read_bare(data), rng or np.random.default_rng()
-    found, action = find_faces(image, detector), Action.REPLACE if replace else Action(cover)
+    full, rng = read_bare(data), rng or np.random.default_rng()
+    image = OutputOptions(max_size=max_size, file_format=file_format, quality=quality).applied(full)
+    found, action = find_faces(full, detector, image.size), Action.REPLACE if replace else Action(cover)
     treatments = [
         Treatment(target=face, action=action, seed=int(rng.integers(SEEDS))) for face in found.faces
     ]
@@ -151,18 +159,19 @@ def treat_image(
     )
 
 
-def find_faces(image: BareImage, detector: Detector) -> Findings:
+def find_faces(image: BareImage, detector: Detector, size: Size | None = None) -> Findings:
     """Return the faces in an image, and the doubtful detections that a person should look at.
 
     A face can be drawn with transparency alone. An image with an alpha channel is therefore also searched as
     it appears on a white and on a black background. A panorama is also searched as a viewer shows it.
+    With `size`, the places are those in a copy of that size.
     """
     found = _search(image.rgb, detector, image.projection)
     if image.alpha is not None:
         on_white = flatten(np.dstack((image.rgb, image.alpha)))
         for shown in (on_white, on_white - (OPAQUE - image.alpha[..., None])):
             found = found.merged(_search(shown, detector, image.projection))
-    return found
+    return scaled_findings(found, image.size, size or image.size)
 
 
 def face_in_box(image: BareImage, box: Box, detector: Detector) -> Face:

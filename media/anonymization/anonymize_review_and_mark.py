@@ -2,29 +2,43 @@
 
 `finish_photograph` reads and writes no file. Its first step, `draw_photograph`, needs no signing key, and its
 arguments and return value can be pickled, so it can run in another process.
+
+Only the decisions that a run is given can uncover anything. An existing result stays as the output folder
+has it, and one that is made again gets only the earlier decisions that hide.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
 from ...consensus.base.hashing import sha256
 from ..marks.manifest_parser import find_store
+from ..pixels.frames import decoding, open_checked
 from .alignment import Array
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
+from .conversion.output_options import OutputOptions, Size, converted
 from .cover_reasons import FillReason
 from .detection import Detector, FaceSearch
 from .face_covers import Cover
-from .match_result_to_original import is_result_of
+from .match_result_to_original import is_result_of, shows_hidden
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
-from .review.apply_decisions import Area, AreaKind, areas_of, decided_areas, entry_with, recovered_areas
-from .review.decisions import PhotographDecisions
+from .review.apply_decisions import (
+    Area,
+    AreaKind,
+    areas_of,
+    decided_areas,
+    entry_with,
+    fitted,
+    recovered_areas,
+)
+from .review.decisions import Decision, PhotographDecisions
+from .review.earlier_covers import removed_covers, uncovers_nothing, with_earlier_covers
 from .review.redraw import redraw
 from .review.result_state import ResultState
 from .strip_metadata import BareImage, read_bare
@@ -35,6 +49,9 @@ if TYPE_CHECKING:
 
 OTHER_ORIGINAL: Final = (
     "The decisions were made for another file of this name. Their covers were applied, but no face was kept."
+)
+HIDDEN_AGAIN: Final = (
+    "Faces that were kept or dropped in an earlier result are hidden again. Decide about them anew."
 )
 MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
 
@@ -51,6 +68,7 @@ class Anonymizer:
     cover: Cover = Cover.FILL
     replace: bool = True
     keep_credit: bool = False
+    output: OutputOptions = field(default_factory=OutputOptions)
 
     @property
     def method(self) -> AnonymizationMethod:
@@ -83,6 +101,11 @@ class PhotographJob:
     states: tuple[ResultState, ...] = ()
     """How the latest versions of the result were made, newest first, as far as that is known."""
     decisions: PhotographDecisions | None = None
+    """The decisions that this run was given, in a file or on the review page."""
+    saved: PhotographDecisions | None = None
+    """The decisions that the private folder remembers. They count only if there is no earlier result."""
+    deleted: ResultEntry | None = None
+    """The entry of an earlier result whose file is gone."""
     needs_mark: bool = False
     """Whether the result is to be signed with a C2PA manifest."""
     may_rewrite: bool = False
@@ -90,7 +113,7 @@ class PhotographJob:
     needs_state: bool = False
     """Whether to detect the photograph's faces again if no details of its earlier result were saved. A review needs them."""
     accepts_edits: bool = False
-    """Whether an earlier result that another program has edited is accepted. All its faces are then drawn again."""
+    """Whether a person who sees the result makes the decisions. If it was edited, all its faces are drawn again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +127,11 @@ class FinishedPhotograph:
     is_marked: bool
     notes: tuple[str, ...] = ()
     other_options: tuple[str, ...] = ()
-    """The options, among `replace`, `cover` and `keep_credit`, that had another value when an earlier result was made."""
+    """The options, as in `AnonymizedFile`, that had another value when an earlier result was made."""
+    is_changed: bool = False
+    """Whether another program has changed the earlier result, which stays as it is."""
+    shows_hidden: bool = False
+    """Whether that change has brought back a face or a box that was hidden."""
 
 
 def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
@@ -121,30 +148,32 @@ def finish_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPho
 
 def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhotograph | None:
     """Anonymise a photograph or correct its earlier result as `finish_photograph` does, but do not sign it."""
-    decisions, earlier, notes = job.decisions, job.earlier and job.earlier[0], tuple[str, ...]()
+    earlier, notes = job.earlier and job.earlier[0], tuple[str, ...]()
     if job.earlier is None:
         data, state, notes = _first_result(job.photograph, anonymizer)
+        areas = _inherited(job, state, anonymizer)
+        notes += () if job.decisions else _inheritance_notes(job, state)
     elif isinstance(known := _earlier_state(job, *job.earlier, anonymizer), ResultState):
-        data, state = job.earlier[0], known
+        data, state, areas = job.earlier[0], known, list(known.areas)
     else:
-        return known
-    if decisions is not None:
-        # Editing a photograph's metadata changes its hash, so accept every hash that this result was made
-        # from.
-        originals = {None, state.photograph_hash, *(item.photograph_hash for item in job.states)}
-        if decisions.photograph_hash not in originals:
+        return known and _with_changes(known, job)
+    if (decisions := job.decisions) is not None:
+        if not _is_for_photograph(decisions, state, job.states):
             decisions, notes = decisions.only_hiding(), (*notes, OTHER_ORIGINAL)
-        data, state = _corrected(job, data, state, decisions, anonymizer)
-    is_recorded = sha256(data) == state.entry.file_hash
+        areas, state = _decided(job, areas, state, decisions)
+    data, state = _corrected(job, data, state, areas, anonymizer)
     is_checked = state.entry.is_checked
     if decisions is not None:
         seen = {None, state.unmarked_hash, state.entry.file_hash.hex()}
         is_checked = decisions.is_checked and decisions.result_hash in seen
-    entry = replace(state.entry, is_checked=is_checked and is_recorded)
+        is_checked &= job.accepts_edits or decisions.digest != state.entry.uncovered_by
+    entry = replace(state.entry, is_checked=is_checked and sha256(data) == state.entry.file_hash)
+    if entry.is_checked:
+        entry = replace(entry, uncovered=(), uncovered_by="")
     is_marked = find_store(data) is not None
     if earlier and entry.has_faces and not (is_marked or job.needs_mark) and find_store(earlier) is not None:
         notes += (MARK_LOST,)
-    return FinishedPhotograph(
+    done = FinishedPhotograph(
         entry=entry,
         state=replace(state, entry=entry),
         data=None if data == earlier else data,
@@ -152,6 +181,7 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
         notes=notes,
         other_options=_other_options(entry, state, anonymizer) if earlier else (),
     )
+    return _with_changes(done, job)
 
 
 def mark_photograph(
@@ -183,12 +213,20 @@ def mark_photograph(
 def _other_options(entry: ResultEntry, state: ResultState | None, anonymizer: Anonymizer) -> tuple[str, ...]:
     """Return the names of the options of `anonymizer` that had another value when an earlier result was made.
 
-    Faces that a review decided about do not count. Without `state`, only `replace` can be checked.
+    Faces that a review decided about do not count. Without `state`, the cover and the credit cannot be checked.
     """
-    if state is None:
-        return ("replace",) if entry.replaced and not anonymizer.replace else ()
-    faces = [area.outcome for area in state.areas if area.outcome and not area.decision]
+    longest, output = max(entry.width, entry.height), anonymizer.output
     differs = {
+        "max_size": longest != output.max_size
+        if entry.is_reduced
+        else longest > (output.max_size or longest),
+        "quality": entry.quality != output.quality,
+    }
+    if state is None:
+        differs["replace"] = not anonymizer.replace and not set(entry.replaced) <= dict(entry.chosen).keys()
+        return tuple(name for name, is_other in differs.items() if is_other)
+    faces = [area.outcome for area in state.areas if area.outcome and not area.decision]
+    differs |= {
         "replace": any(
             face.fill_reason == FillReason.REQUESTED if anonymizer.replace else face.is_replaced
             for face in faces
@@ -209,6 +247,7 @@ def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, Res
         cover=anonymizer.cover,
         replace=anonymizer.replace,
         keep_credit=anonymizer.keep_credit,
+        **asdict(anonymizer.output),
     )
     areas = areas_of(done)
     entry = ResultEntry(
@@ -219,8 +258,82 @@ def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, Res
         replaced=(),
         filled=(),
         warnings=done.warnings,
+        is_reduced=anonymizer.output.max_size is not None
+        and max(_stored_size(photograph)) > max(done.width, done.height),
+        quality=anonymizer.output.quality,
     )
     return done.data, _state(photograph, entry_with(entry, areas), areas, anonymizer), done.notes
+
+
+def _stored_size(photograph: bytes) -> Size:
+    with decoding():
+        return open_checked(photograph).size
+
+
+def _fitted(decisions: PhotographDecisions, state: ResultState, photograph: bytes) -> PhotographDecisions:
+    """Return `decisions` in pixels of the result that `state` describes."""
+    size = full = state.entry.width, state.entry.height
+    if state.entry.is_reduced:  # the header's sides may be swapped by the orientation
+        short, long = sorted(_stored_size(photograph))
+        full = (long, short) if size[0] > size[1] else (short, long)
+    return fitted(decisions, state.areas, full, size)
+
+
+def _inherited(job: PhotographJob, state: ResultState, anonymizer: Anonymizer) -> list[Area]:
+    """Return the areas of a new result, with what earlier decisions had hidden."""
+    saved, size = (
+        job.saved and _fitted(job.saved, state, job.photograph),
+        (state.entry.width, state.entry.height),
+    )
+    areas = with_earlier_covers(state.areas, size, saved, job.deleted, anonymizer.cover)
+    return [
+        replace(area, decision=Decision(box=area.face.box, action=anonymizer.cover))
+        if area.action is Action.REPLACE and not anonymizer.replace
+        else area
+        for area in areas
+    ]
+
+
+def _inheritance_notes(job: PhotographJob, state: ResultState) -> tuple[str, ...]:
+    if job.saved and job.saved.photograph_hash not in {None, state.photograph_hash}:
+        return (OTHER_ORIGINAL,)
+    had_visible = job.deleted and (job.deleted.kept or job.deleted.dropped)
+    return (
+        (HIDDEN_AGAIN,)
+        if had_visible or (job.saved and not all(item.hides for item in job.saved.faces))
+        else ()
+    )
+
+
+def _is_for_photograph(
+    decisions: PhotographDecisions, state: ResultState, versions: Sequence[ResultState]
+) -> bool:
+    """Return whether decisions were made for this photograph, whose hash changes if its metadata is edited."""
+    if all(item.entry.file_hash != state.entry.file_hash for item in versions):
+        versions = ()  # they may be of another photograph
+    return decisions.photograph_hash in {None, *(item.photograph_hash for item in (state, *versions))}
+
+
+def _decided(
+    job: PhotographJob, areas: Sequence[Area], state: ResultState, decisions: PhotographDecisions
+) -> tuple[list[Area], ResultState]:
+    """Apply `decisions` to `areas` in place of all earlier ones. The state notes the covers that a file removes."""
+    entry = state.entry
+    decided = decided_areas(areas, _fitted(decisions, state, job.photograph), (entry.width, entry.height))
+    if job.accepts_edits or decisions.digest != entry.uncovered_by:
+        entry = replace(entry, uncovered=(), uncovered_by="")
+    if not job.accepts_edits and (removed := removed_covers(areas, decided)):
+        entry = replace(entry, uncovered=removed, uncovered_by=decisions.digest)
+    return decided, replace(state, entry=entry)
+
+
+def _with_changes(done: FinishedPhotograph, job: PhotographJob) -> FinishedPhotograph:
+    """Note whether the earlier result, if it stays, was changed by another program, and with what effect."""
+    if job.earlier is None or done.data is not None or sha256(job.earlier[0]) == done.entry.file_hash:
+        return done
+    return replace(
+        done, is_changed=True, shows_hidden=shows_hidden(job.earlier[0], done.entry, job.photograph)
+    )
 
 
 def _state(
@@ -241,28 +354,30 @@ def _earlier_state(
     """Find out how the earlier anonymised file `result` was made, so that it can be corrected or signed.
 
     Return a `FinishedPhotograph` instead if the file needs neither and has no saved state, and None if it
-    cannot be used. A state that was saved for the file wins over `entry`, which is older if a rewrite was
-    interrupted.
+    cannot be used. A saved state counts only if it agrees with the record's `entry`. The exception is a rewrite
+    that was interrupted before it was recorded, provided that it uncovered nothing.
     """
     file_hash, photograph_hash = sha256(result), sha256(job.photograph).hex()
-    by_hash = {state.entry.file_hash: state for state in reversed(job.states)}
-    state = by_hash.get(file_hash) or by_hash.get(entry.file_hash)
+    newest = job.states[0].entry if job.states else entry
+    if entry.file_hash != file_hash == newest.file_hash and uncovers_nothing(entry, newest):
+        entry = newest
+    state = next((item for item in job.states if item.agrees_with(entry)), None)
     is_known = state and (state.entry.file_hash, state.photograph_hash) == (file_hash, photograph_hash)
-    if not is_known and not is_result_of(result, state.entry if state else entry, job.photograph):
+    if not is_known and not is_result_of(result, entry, job.photograph):
         return None
     is_marked = find_store(result) is not None
     lacks_mark = job.needs_mark and entry.has_faces and not is_marked
     if lacks_mark and not job.may_rewrite:
         return None
     if state is not None:
-        return replace(state, photograph_hash=photograph_hash)
+        return replace(state, entry=entry_with(entry, state.areas), photograph_hash=photograph_hash)
     if job.decisions is None and not job.needs_state and not lacks_mark:
         entry = replace(entry, is_checked=entry.is_checked and entry.file_hash == file_hash)
         other = _other_options(entry, None, anonymizer)
         return FinishedPhotograph(
             entry=entry, state=None, data=None, is_marked=is_marked, other_options=other
         )
-    found = find_faces(read_bare(job.photograph), anonymizer.detector)
+    found = find_faces(read_bare(job.photograph), anonymizer.detector, (entry.width, entry.height))
     default = Action.REPLACE if anonymizer.replace else Action(anonymizer.cover)
     return _state(job.photograph, entry, recovered_areas(entry, found, default), anonymizer)
 
@@ -271,14 +386,17 @@ def _corrected(
     job: PhotographJob,
     result: bytes,
     state: ResultState,
-    decisions: PhotographDecisions,
+    areas: Sequence[Area],
     anonymizer: Anonymizer,
 ) -> tuple[bytes, ResultState]:
-    """Apply decisions to a result, and return its new file and state. The file is the same if no pixel changes."""
-    entry = state.entry
-    areas = decided_areas(state.areas, decisions, (entry.width, entry.height))
-    before = dict(enumerate(map(_drawing, state.areas)))
+    """Make a result show `areas`, and return its new file and state. The file is the same if no pixel changes."""
+    entry, before = state.entry, dict(enumerate(map(_drawing, state.areas)))
     changed = {at for at, area in enumerate(areas) if _drawing(area) != before.get(at)}
+    changed |= {
+        at
+        for at, (old, new) in enumerate(zip(state.areas, areas, strict=False))
+        if _needs_aligning(new) and not old.decision
+    }
     is_edited = sha256(result) != entry.file_hash
     if changed or (is_edited and job.accepts_edits):
         # Draw unchanged areas again too if another program edited the file, since it may have put real faces
@@ -289,12 +407,13 @@ def _corrected(
             for at, area in enumerate(areas)
             if area.outcome and (is_edited or (is_other_model and area.outcome.is_replaced))
         }
-        original = read_bare(job.photograph)
+        shown = read_bare(result)
+        original = converted(read_bare(job.photograph), shown.size, shown.format, entry.quality)
         areas = [
             _aligned(area, original, anonymizer) if at in changed else area for at, area in enumerate(areas)
         ]
         image, areas = redraw(
-            original, read_bare(result), areas, changed=changed, refreshed=refreshed, draw=anonymizer.draw
+            original, shown, areas, changed=changed, refreshed=refreshed, draw=anonymizer.draw
         )
         result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
         entry = replace(
@@ -310,11 +429,19 @@ def _drawing(area: Area) -> Treatment | None:
     return None if area.action is Action.KEEP else area.treatment
 
 
+def _needs_aligning(area: Area) -> bool:
+    """Return whether a decision asks for a new face in a drawn box or a doubtful detection that is not aligned."""
+    is_sure = area.kind is AreaKind.FACE and not area.face.is_doubtful
+    return bool(area.decision and area.action is Action.REPLACE and not (is_sure or area.face.placement))
+
+
 def _aligned(area: Area, original: BareImage, anonymizer: Anonymizer) -> Area:
     """If a drawn box or a doubtful detection is to get a new face, try to align the real face in it first."""
-    if area.kind is AreaKind.FACE or area.action is not Action.REPLACE or area.face.placement:
+    if not _needs_aligning(area):
         return area
     face = face_in_box(original, area.face.box, anonymizer.detector)
+    if area.face.is_doubtful and not (face.placement or face.profile_placement):
+        return area
     return replace(
         area, face=replace(face, confidence=area.face.confidence, is_distorted=area.face.is_distorted)
     )

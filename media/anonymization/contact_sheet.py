@@ -10,11 +10,13 @@ import hashlib
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape
+from itertools import compress
 from typing import Final
 from urllib.parse import quote
 
 from .anonymization_json import ResultEntry
 from .cover_reasons import explain_fills
+from .review.folder_check import FolderCheck
 
 LIMITS: Final = "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names."
 
@@ -31,6 +33,7 @@ img { display: block; width: auto; height: auto; min-width: 8rem; max-width: min
 svg { position: absolute; inset: 0; width: 100%; height: 100%; }
 rect { fill: none; stroke: #0c6; stroke-width: 2; vector-effect: non-scaling-stroke; }
 rect.filled { stroke: #f80; stroke-dasharray: 6 3; }
+rect.dropped { stroke: #999; stroke-dasharray: 2 3; }
 rect.kept { stroke: #f2f; stroke-dasharray: 2 3; }
 .view nav, .view .full { display: none; }
 .view:target, .view:has(:target) { position: fixed; inset: 0; z-index: 1; overflow: auto; background: #222; }
@@ -47,10 +50,12 @@ figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 <h1>Contact sheet</h1>
 """
 _INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
-one a cover, and a dotted violet one a real face that was kept on purpose. Click an image to enlarge it, and again for its full
+one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was dropped. Click an image to enlarge it, and again for its full
 size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
 """
 
+
+_TITLES: Final = ("No face found", "Real faces kept", "Detections dropped", "Faces replaced", "Faces covered")
 
 UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<section>\n"
 """The HTML heading under which `facechain anonymize` appends each image to the contact sheet while it runs.
@@ -59,28 +64,35 @@ The `<section>` is left open on purpose. Browsers close it themselves.
 """
 
 
-def contact_sheet(images: Mapping[str, ResultEntry], unrecorded: Sequence[str] = ()) -> bytes:
+def contact_sheet(
+    images: Mapping[str, ResultEntry], unrecorded: Sequence[str] = (), check: FolderCheck | None = None
+) -> bytes:
     """Return an HTML page on which a person can check a folder of anonymised images.
 
     `images` maps each image's relative path to its entry in `anonymization.json`. `unrecorded` lists the
-    images that have no entry, and so may not be anonymised. The page shows those first, and then the images
-    in which no face was found.
+    images that have no entry, and so may not be anonymised. The page begins with whatever differs from the
+    record, without frames, and goes on with the images in which no face was found.
     """
-    results = sorted(images.items())
+    check = check or FolderCheck()
     sections = {
-        "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
-        "No face found": [figure(name, entry) for name, entry in results if _has_no_face(entry)],
-        "Real faces kept": [figure(name, entry) for name, entry in results if entry.kept],
-        "Faces replaced": [
-            figure(name, entry) for name, entry in results if entry.has_faces and not entry.kept
+        "Changed after they were anonymised, so real faces may be back": [
+            figure(name, None) for name in check.changed
         ],
+        "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
+        **{title: [] for title in _TITLES},
     }
-    return sheet_page(f"{_INSTRUCTIONS}<p>{LIMITS}</p>\n", sections)
+    for name in sorted(images.keys() - set(check.changed)):
+        entry = images[name]
+        applies = (entry.has_no_face, entry.kept, entry.dropped, entry.replaced, True)
+        sections[next(compress(_TITLES, applies))].append(figure(name, entry))
+    others = ", ".join(map(escape, sorted(set(check.other_files) - set(unrecorded))))
+    warning = others and f"<p><b>Warning: these files in the folder are no results: {others}</b></p>\n"
+    return sheet_page(f"{warning}{_INSTRUCTIONS}<p>{LIMITS}</p>\n", sections)
 
 
 def sheet_page(introduction: str, sections: Mapping[str, Sequence[bytes]]) -> bytes:
     """Return an HTML page of images. It begins with the HTML `introduction`, and `sections` maps titles to figures."""
-    parts = [f"{_HEAD}{introduction}".encode()]
+    parts = [f"{_HEAD}{introduction}".encode(errors="replace")]
     for title, figures in sections.items():
         if figures:
             count = f"{len(figures):,} image{'s' * (len(figures) > 1)}"
@@ -101,7 +113,7 @@ def figure(name: str, entry: ResultEntry | None, *, remark: str = "") -> bytes:
             f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
             f"{''.join(_frames(entry))}</svg>"
         )
-    tag = "figure" if entry is None or not _has_no_face(entry) else 'figure class="no-face"'
+    tag = "figure" if entry is None or not entry.has_no_face else 'figure class="no-face"'
     target = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
     return (
         f'<{tag}><div class="view" id="{target}"><span id="{target}-full"></span>'
@@ -112,21 +124,24 @@ def figure(name: str, entry: ResultEntry | None, *, remark: str = "") -> bytes:
     ).encode(errors="replace")
 
 
-def _has_no_face(entry: ResultEntry) -> bool:
-    return not (entry.has_faces or entry.kept)
-
-
 def _remarks(entry: ResultEntry) -> Iterator[str]:
     yield from explain_fills(reason for _, reason in entry.fills)
-    yield from (f"<b>Warning: {escape(warning)}</b>" for warning in entry.warnings)
+    yield from (f"<b>Warning: {escape(warning)}</b>" for warning in entry.all_warnings)
     if entry.kept:
         yield f"<b>{len(entry.kept):,} real face{'' if len(entry.kept) == 1 else 's'} kept</b>"
+    if entry.dropped:
+        yield f"<b>{len(entry.dropped):,} detection{'' if len(entry.dropped) == 1 else 's'} dropped</b>"
     if entry.is_checked:
         yield "checked by a person"
 
 
 def _frames(entry: ResultEntry) -> Iterator[str]:
-    kinds = {"replaced": entry.replaced, "filled": (*entry.filled, *entry.boxes), "kept": entry.kept}
+    kinds = {
+        "replaced": entry.replaced,
+        "filled": (*entry.filled, *entry.boxes),
+        "kept": entry.kept,
+        "dropped": entry.dropped,
+    }
     for kind, boxes in kinds.items():
         for left, top, right, bottom in boxes:
             yield f'<rect class="{kind}" x="{left}" y="{top}" width="{right - left}" height="{bottom - top}"/>'

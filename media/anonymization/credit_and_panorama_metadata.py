@@ -30,12 +30,15 @@ PANORAMA_SIZES: Final = (
     "CroppedAreaTopPixels",
 )
 """The XMP properties of Google's photo sphere format (GPano) that say which part of the sphere an image shows."""
+PANORAMA_LEVELLING: Final = ("PosePitchDegrees", "PoseRollDegrees")
+"""The properties by which a viewer makes the horizon level."""
 
 _TAGS: Final = ExifTags.Base
 _IPTC_AUTHOR, _IPTC_CREDIT, _IPTC_COPYRIGHT = (2, 80), (2, 110), (2, 116)
 _INCH, _CENTIMETRE = 2, 3
 _DAMAGED: Final = (ArithmeticError, LookupError, OSError, SyntaxError, TypeError, ValueError, Warning)
 _NOT_IN_XML: Final = re.compile("[\0-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+_ANGLE: Final = re.compile(r"[-+]?[0-9]{1,3}(\.[0-9]*)?([eE]-[0-9]{1,3}|[eE]\+?0+)?")
 _DESCRIPTION: Final = (
     '<rdf:Description rdf:about="" xmlns:dc="http://purl.org/dc/elements/1.1/"'
     ' xmlns:photoshop="http://ns.adobe.com/photoshop/1.0/"'
@@ -71,6 +74,8 @@ class Projection:
     kind: str
     sizes: Mapping[str, int] = field(default_factory=dict)
     """The panorama's size and crop in pixels, keyed by XMP property name, as far as the file states them."""
+    levelling: Mapping[str, float] = field(default_factory=dict)
+    """The camera's pitch and roll in degrees, in the same form."""
 
 
 def read_kept_metadata(data: bytes, header: Image.Image) -> tuple[Credit, Projection | None]:
@@ -104,7 +109,9 @@ def read_kept_metadata(data: bytes, header: Image.Image) -> tuple[Credit, Projec
     kind = "".join(xmp.get("ProjectionType", ())).lower()
     texts = {name: "".join(xmp.get(name, ())) for name in PANORAMA_SIZES}
     sizes = {name: int(text) for name, text in texts.items() if re.fullmatch(r"-?[0-9]{1,7}", text)}
-    return credit, Projection(kind=kind, sizes=sizes) if kind in PROJECTIONS else None
+    texts = {name: "".join(xmp.get(name, ())).strip() for name in PANORAMA_LEVELLING}
+    levelling = {name: round(float(text), 2) for name, text in texts.items() if _ANGLE.fullmatch(text)}
+    return credit, Projection(kind=kind, sizes=sizes, levelling=levelling) if kind in PROJECTIONS else None
 
 
 def xmp_packet(credit: Credit, projection: Projection | None) -> bytes:
@@ -116,7 +123,9 @@ def xmp_packet(credit: Credit, projection: Projection | None) -> bytes:
     }
     if projection:
         panorama = {"ProjectionType": projection.kind, "UsePanoramaViewer": True, **projection.sizes}
-        values |= {f"GPano:{name}": str(value) for name, value in panorama.items()}
+        values |= {
+            f"GPano:{name}": str(value) for name, value in (panorama | dict(projection.levelling)).items()
+        }
     content = "".join(f"<{name}>{value}</{name}>" for name, value in values.items() if value)
     return EMPTY_PACKET.replace(b"</rdf:RDF>", _DESCRIPTION.format(content).encode()) if content else b""
 

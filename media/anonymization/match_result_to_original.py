@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+import cv2
 import numpy as np
 from PIL import Image
 
@@ -16,9 +17,10 @@ from ...consensus.base.hashing import sha256
 from ..formats.identification import GIF
 from ..pixels.full_depth_frame import flatten
 from ..pixels.limits import ImageRejected
-from .alignment import Array
+from .alignment import Array, Box, clipped, within
 from .anonymization_json import ResultEntry
-from .strip_metadata import BareImage, read_bare
+from .conversion.output_options import converted
+from .strip_metadata import QUALITY, BareImage, read_bare
 
 FACE_MARGIN: Final = 0.15
 """Margin around a replaced face that is ignored when an anonymised image is compared with its original.
@@ -39,6 +41,9 @@ EDITED_SHARE_MAX: Final = 0.25
 
 A person may have edited the file to cover a missed face, for example.
 """
+DETAIL_SIDE: Final = 32
+SAME_DETAIL: Final = 0.8
+"""A hidden area shows its original again if their details, in a copy of `DETAIL_SIDE` pixels, correlate this well."""
 
 
 def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
@@ -48,19 +53,56 @@ def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
         written = read_bare(result)
     except ImageRejected:
         return False
-    if original.rgb.shape != written.rgb.shape or original.format is not written.format:
+    if written.size != (entry.width, entry.height) or not _fits(original.size, entry):
         return False
-    is_lossy = original.is_lossy or original.format is GIF
-    block, tolerance = (LOSSY_BLOCK, LOSSY_TOLERANCE) if is_lossy else (1, LOSSLESS_TOLERANCE)
+    original = converted(original, written.size, written.format, entry.quality)
+    block, tolerance = 1, LOSSLESS_TOLERANCE
+    if written.is_lossy or written.format is GIF:
+        block, tolerance = LOSSY_BLOCK, LOSSY_TOLERANCE + max(QUALITY - (entry.quality or QUALITY), 0) // 2
     first, second = _brightness(original, block), _brightness(written, block)
     is_compared = np.ones(first.shape, np.bool_)
-    for left, top, right, bottom in (*entry.replaced, *entry.filled, *entry.boxes):
+    for left, top, right, bottom in entry.hidden:
         margin = round(FACE_MARGIN * max(right - left, bottom - top)) + 1
         rows = slice(max(top - margin, 0) // block, (bottom + margin) // block + 1)
         is_compared[rows, max(left - margin, 0) // block : (right + margin) // block + 1] = False
     differs = (np.abs(first - second) > tolerance)[is_compared]
     return bool(
         differs.sum() <= (0 if sha256(result) == entry.file_hash else EDITED_SHARE_MAX * differs.size)
+    )
+
+
+def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
+    """Return whether an edited result, for which `is_result_of` holds, shows any area again that `entry` hides.
+
+    Details are compared and not colours, so that a face is also recognised after an export with other tones.
+    """
+    written = read_bare(result)
+    original = converted(read_bare(photograph), written.size, written.format, None)
+    return any(
+        (_details(original, box) * _details(written, box)).sum() >= SAME_DETAIL for box in entry.hidden
+    )
+
+
+def _details(image: BareImage, box: Box) -> Array:
+    """Return the fine pattern of brightness in the middle of `box`, with a length of 1, or of 0 if it is plain."""
+    left, top, right, bottom = box
+    across, down = (right - left) // 6, (bottom - top) // 6
+    part = within(image.rgb, clipped((left + across, top + down, right - across, bottom - down), image.rgb))
+    size = [min(side, DETAIL_SIDE) for side in part.shape[1::-1]]
+    grey = cv2.resize(cv2.cvtColor(part, cv2.COLOR_RGB2GRAY), size, interpolation=cv2.INTER_AREA).astype(
+        np.float32
+    )
+    details = grey - cv2.GaussianBlur(grey, (0, 0), 1.5)
+    return np.asarray(details / max(float(np.linalg.norm(details)), 1))
+
+
+def _fits(size: tuple[int, int], entry: ResultEntry) -> bool:
+    """Return whether a photograph of `size` can give a result of the size in `entry`."""
+    if not entry.is_reduced:
+        return size == (entry.width, entry.height)
+    factor = max(entry.width, entry.height) / max(size)
+    return (
+        factor < 1 and abs(size[0] * factor - entry.width) <= 1 and abs(size[1] * factor - entry.height) <= 1
     )
 
 

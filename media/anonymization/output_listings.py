@@ -5,6 +5,8 @@ The *record* is the file anonymization.json. The *contact sheet* is an HTML page
 Each image is appended to both listings before the image itself is written. So even after `kill -9`, no image
 is missing from them; at worst they list one that was never written. Both are rewritten in full only before a
 run's first image and at its end, which keeps the cost linear in the number of images.
+
+`RecordedFolder.check` compares the whole folder with the record, whatever the run has worked on.
 """
 
 from __future__ import annotations
@@ -12,14 +14,18 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
-from ..errors import TargetExistsError
+from ...consensus.base.hashing import sha256
+from ..errors import FileRejected, TargetExistsError
 from ..files.atomic_write import Durability, write_file
 from ..files.file_names import is_system_file
-from ..files.file_sources import FolderSource, read_path
+from ..files.file_sources import FolderSource, Source, read_path
 from ..files.image_finder import FoundImage, is_image
-from ..files.result_folder import ResultFolder
+from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from ..formats.identification import MAX_FILE_BYTES
 from .anonymization_json import (
     RECORD_BYTES_MAX,
     RECORD_END,
@@ -30,6 +36,9 @@ from .anonymization_json import (
     ResultEntry,
 )
 from .contact_sheet import UNFINISHED_RUN, contact_sheet, figure
+from .review.folder_check import FolderCheck, VisibleFaces
+
+LISTINGS: Final = (RECORD_FILE, SHEET_FILE)
 
 
 def check_empty(folder: Path) -> None:
@@ -57,6 +66,11 @@ class RecordedFolder(ResultFolder):
         self.method = method
         self.entries: dict[str, ResultEntry] = {}
         self.stand_in_sets: dict[str, tuple[bytes, ...]] = {}
+        self.deleted: dict[str, ResultEntry] = {}
+        """The entries of the results whose files are gone."""
+        self.warnings: list[str] = []
+        """What the user must know about the folder's storage."""
+        self._hashes: dict[str, tuple[object, bytes]] = {}
         self._is_appending = False
 
     @contextmanager
@@ -71,7 +85,7 @@ class RecordedFolder(ResultFolder):
                 yield
             finally:
                 self._forget_missing()
-                if self.entries or self.unrecorded():
+                if self.has_listings():
                     self._rewrite()
                 else:
                     for name in (SHEET_FILE, RECORD_FILE):
@@ -79,7 +93,7 @@ class RecordedFolder(ResultFolder):
 
     def has(self, name: str) -> bool:
         """Return whether a file name is in use, or is reserved for anonymization.json or the HTML overview page."""
-        return name.partition("/")[0] in {RECORD_FILE, SHEET_FILE} or super().has(name)
+        return name.partition("/")[0] in LISTINGS or super().has(name)
 
     def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
         """List an anonymised image in anonymization.json and on the HTML overview page, and then write its file.
@@ -137,24 +151,83 @@ class RecordedFolder(ResultFolder):
                 hint="to anonymise the photographs again with the new options, choose another --out; to continue "
                 "this folder, or to cover a missed face in it with --review, use the earlier options",
             )
-        self.entries = dict(record.images)
+        self.entries, self.deleted = dict(record.images), dict(record.deleted)
         self.stand_in_sets |= record.stand_in_sets
         self._forget_missing()
 
+    def has_listings(self) -> bool:
+        """Return whether there is anything for the record and the contact sheet to list."""
+        return bool(self.entries or self._deleted_with_covers() or self._unrecorded_images(self._files()))
+
+    def check(self) -> FolderCheck:
+        """Compare every file in the folder with the record. A result that has changed is no longer checked."""
+        return self._compared(self._files())
+
+    def file_hash(self, name: str) -> bytes | None:
+        """Return the SHA-256 of a file in the folder, or None if it cannot be read. It is read again if it changes."""
+        try:
+            version = self._version(name)
+            if name not in self._hashes or self._hashes[name][0] != version:
+                self._hashes[name] = version, sha256(self._read(name))
+        except ConnectionError:
+            raise
+        except (FileRejected, OSError):
+            return None
+        return self._hashes[name][1]
+
+    def _files(self) -> Source:
+        return FolderSource(self.path, follow_links=True)
+
+    def _version(self, name: str) -> object:
+        """Return a value that changes when a file does."""
+        status = (self.path / name).stat()
+        return status.st_ino, status.st_size, status.st_ctime_ns, status.st_mtime_ns
+
+    def _read(self, name: str) -> bytes:
+        if not (self.path / name).is_file():  # a pipe might never end
+            raise FileNotFoundError(name)
+        return read_path(str(self.path / name), RESULT_GROWTH_MAX * MAX_FILE_BYTES)
+
+    def _compared(self, files: Source) -> FolderCheck:
+        self._forget_missing()
+        changed = sorted(
+            name for name, entry in self.entries.items() if self.file_hash(name) != entry.file_hash
+        )
+        self.entries |= {name: replace(self.entries[name], is_checked=False) for name in changed}
+        others = (name for name in (*files.names, *files.litter) if name not in self.entries)
+        return FolderCheck(
+            results=len(self.entries),
+            checked=sum(entry.is_checked for entry in self.entries.values()),
+            changed=tuple(changed),
+            other_files=tuple(sorted(name for name in others if name not in LISTINGS)),
+            visible=tuple(
+                VisibleFaces(name=name, kept=len(entry.kept), dropped=len(entry.dropped))
+                for name, entry in self.entries.items()
+                if entry.kept or entry.dropped
+            ),
+        )
+
     def _forget_missing(self) -> None:
-        self.entries = {name: entry for name, entry in self.entries.items() if self.has(name)}
+        for name in [name for name in self.entries if not self.has(name)]:
+            self.deleted[name] = self.entries.pop(name)
 
-    def unrecorded(self) -> list[str]:
-        """Return the images in the folder that anonymization.json does not list.
+    def _deleted_with_covers(self) -> dict[str, ResultEntry]:
+        gone = ((name, entry) for name, entry in self.deleted.items() if name not in self.entries)
+        return {name: entry for name, entry in gone if entry.chosen or entry.boxes}
 
-        Release 0.3.0 could leave such images behind when it was killed.
-        """
-        source = FolderSource(self.path, follow_links=True)
-        return [name for name in source.names if name not in self.entries and is_image(source, name)]
+    def _unrecorded_images(self, files: Source) -> list[str]:
+        unknown = (name for name in files.names if name not in self.entries and name not in LISTINGS)
+        return [name for name in unknown if is_image(files, name)]
 
     def _rewrite(self, sheet_end: bytes = b"") -> None:
+        files = self._files()
+        check = self._compared(files)
         record = AnonymizationRecord(
-            method=self.method, images=self.entries, stand_in_sets=self.stand_in_sets
+            method=self.method,
+            images=self.entries,
+            stand_in_sets=self.stand_in_sets,
+            deleted=self._deleted_with_covers(),
         )
         write_file(self.path / RECORD_FILE, record.encode())
-        write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self.unrecorded()) + sheet_end)
+        sheet = contact_sheet(self.entries, self._unrecorded_images(files), check)
+        write_file(self.path / SHEET_FILE, sheet + sheet_end)

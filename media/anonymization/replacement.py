@@ -24,7 +24,19 @@ import numpy as np
 from .alignment import Array, Box, Placement, clipped, union, within
 from .background_fill import filler
 from .cover_reasons import FillReason
-from .crop_geometry_and_attributes import CROP, DETAIL, MARGIN, PADDED_SIDE, SIDE, SKIN, enlarged, padded
+from .crop_geometry_and_attributes import (
+    AGE,
+    AGE_GROUPS,
+    CROP,
+    DETAIL,
+    MALE,
+    MARGIN,
+    PADDED_SIDE,
+    SIDE,
+    SKIN,
+    enlarged,
+    padded,
+)
 from .detection import Face
 from .face_covers import DOUBTFUL_OVAL_SIZE, FITTED_OVAL_SIZE, OVAL_SIZE, Cover, CoverArea, oval_size_around
 from .face_covers import FILL as FILL  # noqa: PLC0414 - released under this path
@@ -56,6 +68,15 @@ STAND_IN_DETAIL_MAX: Final = 10
 
 The limit is this many times the resolution of an aligned 64 x 64 face crop.
 """
+AGES: Final = dict(
+    zip(
+        ("baby", "child", "teenager", "young-adult", "adult", "older-adult", "senior"),
+        AGE_GROUPS.values(),
+        strict=True,
+    )
+)
+"""The age groups that a person can choose for a new face, with their steering values."""
+SEXES: Final = {"female": 0.0, "male": 1.0}
 
 
 class Action(StrEnum):
@@ -77,6 +98,10 @@ class Treatment:
     action: Action
     seed: int | None = None
     """The same seed paints the same new face again. Choose it at random, and do not publish it."""
+    age: str | None = None
+    """The age group of the new face, one of `AGES`. By default it is estimated."""
+    sex: str | None = None
+    """The apparent sex of the new face, one of `SEXES`. By default it is estimated."""
 
     @property
     def box(self) -> Box:
@@ -165,7 +190,7 @@ class _FaceMaker:
         return replace(self, image=image, kept=kept)
 
     def make(
-        self, patch: _Patch, values: Array | None, rng: np.random.Generator
+        self, patch: _Patch, values: Array | None, wanted: Treatment, rng: np.random.Generator
     ) -> tuple[Array, bool] | FillReason:
         """Return a crop with a new face and whether it is from a stand-in, or the reason why there is none.
 
@@ -175,6 +200,9 @@ class _FaceMaker:
         plain = filled_with(FILL)
         if values is None:
             values = self.painter.describe(plain[None, *CROP], blind=True)[0]
+        values = values.copy()
+        values[AGE] = AGES.get(wanted.age or "", values[AGE])
+        values[MALE] = SEXES.get(wanted.sex or "", values[MALE])
         crop = _in_colours_of(plain, filled_with(values[SKIN]))
         if getattr(self.painter.paint, "__func__", None) is not FacePainter.paint:
             return self.paint_as_subclass(crop, values, rng), False
@@ -303,8 +331,9 @@ def apply_treatments(
     maker = maker.beside(spared, areas, patches.values())
     accepted = []
     for number, patch in patches.items():
-        seed = treatments[number].seed
-        new = maker.make(patch, values.get(number), rng if seed is None else np.random.default_rng(seed))
+        item = treatments[number]
+        own_rng = rng if item.seed is None else np.random.default_rng(item.seed)
+        new = maker.make(patch, values.get(number), item, own_rng)
         if isinstance(new, FillReason):
             covers[number] = patch.fallback, new
         else:

@@ -18,6 +18,7 @@ from ..errors import ExplainedError, FileRejected
 from ..formats.identification import JPEG, PNG, format_of
 from ..reencoding.edit_helpers import encoded
 from .anonymize_review_and_mark import finish_photograph
+from .conversion.output_options import Size, converted
 from .cover_reasons import FillReason, explain_fill
 from .replacement import Action
 from .review.apply_decisions import Area, AreaKind
@@ -66,7 +67,12 @@ class ReviewSession:
     def updated(self, report: AnonymizationReport) -> AnonymizationReport:
         """Return the report of an anonymisation run, updated with the files that the reviewer has corrected since."""
         files = (_merged(file, self._files.get(file.result)) for file in report.files)
-        return replace(report, files=tuple(files))
+        return self._run.report(files, report.failed)
+
+    def folder_problems(self) -> list[str]:
+        """Return a sentence for each file in the output folder that is no result, or is a changed one."""
+        with self._lock:
+            return [f"{name} {problem}." for name, problem in self._run.folder.check().problems()]
 
     def overview(self) -> list[dict[str, Any]]:
         """Return the name of each photograph, whether it is checked, and why it needs attention, as JSON values."""
@@ -91,7 +97,9 @@ class ReviewSession:
 
     def original(self, number: int) -> tuple[bytes, str]:
         """Return (bytes, media type) of an original photograph, converted to upright sRGB for a browser."""
-        return _for_browser(self._image(self.names[number]).read())
+        name = self.names[number]
+        entry = self._entry(name)
+        return _for_browser(self._image(name).read(), (entry.width, entry.height))
 
     def result(self, number: int, file_hash: str) -> tuple[bytes, str]:
         """Return (bytes, media type) of an anonymised image, in a format that browsers show.
@@ -103,7 +111,7 @@ class ReviewSession:
         if sha256(data).hex() != file_hash:
             raise _outdated(name)
         found = format_of(data)
-        if found in {JPEG, PNG} and self._run.folder.entries[name].file_hash.hex() == file_hash:
+        if found in {JPEG, PNG} and self._entry(name).file_hash.hex() == file_hash:
             return data, found.media_type
         return _for_browser(data)
 
@@ -120,9 +128,11 @@ class ReviewSession:
                 )
             file_hash, entry = sha256(job.earlier[0]).hex(), job.earlier[1]
             if decisions is not None:
-                if version != _version(file_hash, job.decisions, job.photograph):
+                if version != _version(file_hash, self.folder.decisions(name), job.photograph):
                     raise _outdated(name)
-                decisions = replace(decisions, photograph_hash=None, result_hash=file_hash)
+                decisions = replace(
+                    decisions, photograph_hash=None, result_hash=file_hash, size=(entry.width, entry.height)
+                )
                 job = replace(job, decisions=decisions, accepts_edits=True)
             done = finish_photograph(job, run.anonymizer)
             if done is None or done.state is None:
@@ -148,7 +158,7 @@ class ReviewSession:
             "result": file_hash,
             "cover": self._run.anonymizer.cover,
             "areas": list(map(_area_json, state.areas)),
-            "notes": [*edited, *entry.warnings, *self._files[self._run.folder.location / name].notes],
+            "notes": [*edited, *entry.all_warnings, *self._files[self._run.folder.location / name].notes],
         }
 
     def _image(self, name: str) -> FoundImage:
@@ -159,21 +169,26 @@ class ReviewSession:
             )
         return self._images[name]
 
+    def _entry(self, name: str) -> ResultEntry:
+        folder = self._run.folder
+        return folder.entries.get(name) or replace(folder.deleted[name], is_checked=False)
+
     def _summary(self, name: str) -> dict[str, Any]:
-        entry = self._run.folder.entries[name]
+        entry = self._entry(name)
         return {
             "name": name,
             "checked": entry.is_checked,
-            "has_no_face": not (entry.has_faces or entry.kept),
+            "has_no_face": entry.has_no_face,
             "doubts": self._doubts[name],
             "kept": len(entry.kept),
+            "dropped": len(entry.dropped),
         }
 
     def _doubts_about(self, name: str, entry: ResultEntry) -> int:
         states = self.folder.states(name)
         if states:
             return _doubts(states[0])
-        return entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.warnings)
+        return entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.all_warnings)
 
     def _urgency(self, name: str) -> tuple[bool, bool, int, str]:
         summary = self._summary(name)
@@ -194,12 +209,14 @@ def _merged(earlier: AnonymizedFile, later: AnonymizedFile | None) -> Anonymized
 
 def _doubts(state: ResultState) -> int:
     """Count the points that still need a reviewer's attention in an image: warnings, and undecided doubtful faces."""
-    return len(state.entry.warnings) + sum(map(_is_doubtful, state.areas))
+    return len(state.entry.all_warnings) + sum(map(_is_doubtful, state.areas))
 
 
 def _is_doubtful(area: Area) -> bool:
     is_unconfirmed = area.outcome is not None and area.outcome.fill_reason == FillReason.UNCERTAIN
-    return area.decision is None and (area.kind is AreaKind.SUGGESTION or is_unconfirmed)
+    return area.decision is None and (
+        area.kind is AreaKind.SUGGESTION or is_unconfirmed or area.face.is_doubtful
+    )
 
 
 def _area_json(area: Area) -> dict[str, Any]:
@@ -234,8 +251,9 @@ def _outdated(name: str) -> OutdatedViewError:
     return OutdatedViewError(f"{name} has changed since it was shown", hint="look at it again")
 
 
-def _for_browser(data: bytes) -> tuple[bytes, str]:
+def _for_browser(data: bytes, size: Size | None = None) -> tuple[bytes, str]:
     bare = read_bare(data)
+    bare = converted(bare, size or bare.size, bare.format, None)
     image = Image.fromarray(bare.rgb)
     if bare.alpha is None:
         return encoded(image, "JPEG", quality=SHOWN_QUALITY), JPEG.media_type

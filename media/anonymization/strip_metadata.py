@@ -1,7 +1,7 @@
 """Decodes an image to its visible pixels, and writes a new file that contains only those.
 
 Only pixels and the few values of `credit_and_panorama_metadata` pass from the old file to the new one, so no kind of
-metadata, thumbnail or trailer can be overlooked. Orientation and colour profile are applied to the pixels.
+metadata, thumbnail or trailer can be overlooked. Orientation and colour space are applied to the pixels.
 """
 
 from __future__ import annotations
@@ -22,12 +22,15 @@ from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
+from .conversion.coded_colours import ColourCodes, read_colour_codes
 from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
 QUALITY: Final = 92
 GREY_MODES: Final = ("1", "L", "LA")
 REDUCED: Final = "Its 16 bits a sample were reduced to 8."
 PROFILE_UNUSABLE: Final = "Its colour profile could not be applied, so colours may have changed."
+HDR_REDUCED: Final = "Its HDR colours were converted to sRGB, which dims its highlights."
+CODES_UNKNOWN: Final = "Its colour space is not known, so colours may have changed."
 
 _OPTIONS: Final[dict[Format, dict[str, Any]]] = {
     JPEG: {"quality": QUALITY},
@@ -52,9 +55,16 @@ class BareImage:
     credit: Credit = field(default_factory=Credit)
     projection: Projection | None = None
     """The map projection, such as equirectangular, if the file says that the image is a panorama."""
+    quality: int | None = None
+    """The quality at which a lossy format is encoded, if it is not `QUALITY`."""
+
+    @property
+    def size(self) -> tuple[int, int]:
+        """The width and height in pixels."""
+        return self.rgb.shape[1], self.rgb.shape[0]
 
     def encode(self, *, keep_credit: bool = False) -> bytes:
-        """Encode the pixels in the original file's format. A panorama keeps its projection metadata.
+        """Encode the pixels in the image's format. A panorama keeps its projection metadata.
 
         With `keep_credit`, the author, copyright notice and print resolution are kept too.
         """
@@ -67,6 +77,8 @@ class BareImage:
             image = image.convert("RGBA")
         is_lossless_webp = self.format is WEBP and not self.is_lossy
         options = {"lossless": True} if is_lossless_webp else _OPTIONS.get(self.format, {})
+        if self.quality is not None and "quality" in options:
+            options = options | {"quality": self.quality}
         credit = self.credit if keep_credit else Credit()
         packet = xmp_packet(credit, self.projection)
         metadata = credit.save_options() | (
@@ -95,15 +107,11 @@ def read_bare(data: bytes) -> BareImage:
             )
         header = open_checked(data)
         credit, projection = read_kept_metadata(data, header)
-    notes: tuple[str, ...] = ()
+        codes = read_colour_codes(data, found, header)
+    rgb, notes = _in_srgb(samples[..., :3], header, codes)
     if samples.dtype != np.uint8:
-        samples, notes = (samples >> 8).astype(np.uint8), (REDUCED,)
+        samples, notes = (samples >> 8).astype(np.uint8), (REDUCED, *notes)
     is_grey = found is not GIF and (header.mode in GREY_MODES or header.mode.startswith(GREY_16))
-    rgb = np.ascontiguousarray(samples[..., :3])
-    try:
-        rgb = _to_srgb(rgb, header)
-    except (ImageCms.PyCMSError, OSError, TypeError, ValueError):
-        notes += (PROFILE_UNUSABLE,)
     alpha = None
     if samples.shape[2] == RGBA and samples[..., 3].min() < OPAQUE:
         alpha = samples[..., 3].copy()
@@ -120,7 +128,18 @@ def read_bare(data: bytes) -> BareImage:
     )
 
 
-def _to_srgb(rgb: Array, header: Image.Image) -> Array:
+def _in_srgb(samples: Array, header: Image.Image, codes: ColourCodes | None) -> tuple[Array, tuple[str, ...]]:
+    """Return RGB samples as sRGB of 8 bits, with notes on what that lost."""
+    if codes is not None and codes.is_known:
+        return codes.to_srgb(samples), (HDR_REDUCED,) if codes.is_hdr else ()
+    rgb = np.ascontiguousarray(samples if samples.dtype == np.uint8 else samples >> 8, np.uint8)
+    try:
+        return _with_profile(rgb, header), () if codes is None else (CODES_UNKNOWN,)
+    except (ImageCms.PyCMSError, OSError, TypeError, ValueError):
+        return rgb, (PROFILE_UNUSABLE,)
+
+
+def _with_profile(rgb: Array, header: Image.Image) -> Array:
     """Convert pixels to sRGB with the file's ICC profile, which is dropped because it may name a device or a person."""
     stored = header.info.get("icc_profile")
     if not stored:

@@ -96,10 +96,12 @@ class S3Client:
         with _errors_naming(file):
             return bytes(self._files.cat_file(str(file), start=0, end=size_bytes)) if size_bytes else b""
 
-    def write(self, file: S3Path, data: bytes) -> None:
-        """Create or replace a file. Readers never see a part of it."""
+    def write(self, file: S3Path, data: bytes, media_type: str | None = None) -> bool:
+        """Create or replace a file. Readers never see a part of it. Return whether the bucket keeps old versions."""
+        more = {"ContentType": media_type} if media_type else {}
         with _errors_naming(file):
-            self._files.call_s3("put_object", Bucket=file.bucket, Key=file.key, Body=data)
+            answer = self._files.call_s3("put_object", Bucket=file.bucket, Key=file.key, Body=data, **more)
+        return "VersionId" in answer
 
     def delete(self, file: S3Path) -> None:
         with _errors_naming(file):
@@ -114,24 +116,29 @@ class S3Source:
 
     def __init__(self, path: S3Path, *, skip: S3Path | None = None) -> None:
         self.client, self._root = S3Client(), path
-        skipped = skip.prefix if skip and skip.bucket == path.bucket else None
+        self._skipped = skip.prefix if skip and skip.bucket == path.bucket else None
         self.sizes: dict[str, int] = {}
         """The size in bytes of each file in `names`."""
-        litter = set()
-        for name, size in self.client.sizes(path):
-            if is_system_file(name):
-                litter.add(system_prefix_of(name))
-            elif skipped is None or not (path / name).key.startswith(skipped):
-                self.sizes[name] = size
-            if len(self.sizes) > FILES_MAX:
-                raise FileRejected(f"{path} has more than {FILES_MAX:,} files", advice="split it into parts")
+        self.refresh()
         if path.key and not self.sizes:
             parent = S3Path(bucket=path.bucket, key=path.key.rpartition("/")[0])
             name, size = next(self.client.sizes(parent, prefix=path.name), ("", 0))
             if name == path.name:
-                self._root, self.sizes = parent, {name: size}
-        self.names = tuple(sorted(self.sizes))
-        self.litter = tuple(sorted(litter))
+                self._root, self.sizes, self.names = parent, {name: size}, (name,)
+
+    def refresh(self) -> None:
+        """List the files of a folder again."""
+        sizes, litter = {}, set()
+        for name, size in self.client.sizes(self._root):
+            if is_system_file(name):
+                litter.add(system_prefix_of(name))
+            elif self._skipped is None or not (self._root / name).key.startswith(self._skipped):
+                sizes[name] = size
+            if len(sizes) > FILES_MAX:
+                raise FileRejected(
+                    f"{self._root} has more than {FILES_MAX:,} files", advice="split it into parts"
+                )
+        self.sizes, self.names, self.litter = sizes, tuple(sorted(sizes)), tuple(sorted(litter))
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if self.sizes[name] > max_bytes:

@@ -1,5 +1,6 @@
 """The review page and the contact sheet of `facechain anonymize` in a real browser."""
 
+import asyncio
 import json
 
 import numpy as np
@@ -129,3 +130,49 @@ async def test_a_review_by_keyboard_and_mouse_is_continued_and_shown_on_the_shee
             await expect(page.locator("#progress")).to_have_text("3 of 3 checked", timeout=60_000)
         assert [item for item in seen if not item.removeprefix("blob:").startswith("http://127.0.0.1:")] == []
         await enlarge_on_the_sheet(page, tmp_path)
+
+
+async def draw_while_a_request_waits(page, *keys):
+    held = asyncio.Queue()
+    await page.route("**/photographs/0", held.put, times=1)
+    for key in keys:
+        await page.keyboard.press(key)
+    request = await held.get()
+    await page.mouse.move(*await on_screen(page, 100, 160))
+    await page.mouse.down()
+    await page.mouse.move(*await on_screen(page, 180, 200))
+    await page.mouse.up()
+    await request.continue_()
+    await press(page)
+    await expect(page.locator("h1")).to_have_text("a.png")
+
+
+async def test_late_boxes_all_faces_at_once_ages_and_other_files(tmp_path):
+    (tmp_path / "photos").mkdir()
+    for name in ("a.png", "b.png"):
+        (tmp_path / "photos" / name).write_bytes(file_of(GROUP))
+    async with browse() as (context, _), reviewing(tmp_path) as server:
+        (tmp_path / "out" / "clip.mp4").write_bytes(b"video")
+        page = await context.new_page()
+        await page.goto(server.url)
+        await press(page)
+        await expect(page.locator("#folder")).to_contain_text("clip.mp4 is not a result")
+
+        await draw_while_a_request_waits(page, "Enter")
+        assert (len(entry(tmp_path, "a.png")["boxes"]), entry(tmp_path, "a.png")["checked"]) == (1, False)
+        await press(page, "z")
+        await draw_while_a_request_waits(page, "c", "ArrowRight")
+        assert [len(entry(tmp_path, "a.png")[key]) for key in ("boxes", "filled")] == [1, 3]
+
+        await press(page, "Shift+K")
+        assert [len(entry(tmp_path, "a.png")[key]) for key in ("boxes", "kept")] == [1, 3]
+        await press(page, "z", "ArrowDown", "Delete", "Backspace")
+        assert len(entry(tmp_path, "a.png")["filled"]) == 3
+        await page.locator("#age").select_option("child")
+        await page.locator("#sex").select_option("male")
+        await press(page, "r", "ArrowRight")
+        await expect(page.locator("h1")).to_have_text("b.png")
+    saved = json.loads((tmp_path / "private" / "decisions.json").read_text())["photographs"]["a.png"]
+    assert [(face["age"], face["sex"]) for face in saved["faces"] if face["action"] == "replace"] == [
+        ("child", "male")
+    ]

@@ -9,7 +9,7 @@ const LABELS = { replaced: "new face", covered: "covered", suggested: "not cover
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 const KEYS = {
   arrowleft: "previous", arrowright: "next", arrowup: "previousArea", arrowdown: "nextArea", enter: "check", u: "uncheck",
-  k: "keep", d: "drop", delete: "drop", backspace: "drop", r: "replace", b: "blur", m: "mosaic", f: "fill", a: "coverAll",
+  k: "keep", d: "drop", r: "replace", b: "blur", m: "mosaic", f: "fill", c: "coverAll", a: "coverSuggestions",
   x: "box", z: "undo", escape: "deselect", "+": "zoomIn", "=": "zoomIn", "-": "zoomOut", 0: "fit", 1: "actual",
   " ": "scan", o: "original", s: "both", h: "frames", "?": "help",
 };
@@ -22,6 +22,7 @@ const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const keyOf = (area) => `${area.kind} ${area.box}`;
 const selectedArea = () => view?.areas.find((area) => keyOf(area) === selectedKey) ?? null;
 const suggestions = () => view?.areas.filter((area) => area.status === "suggested") ?? [];
+const faces = () => view?.areas.filter((area) => area.kind === "face" && area.status !== "dropped") ?? [];
 
 let photographs = [];
 let number = 0; // the photograph that was asked for last
@@ -31,6 +32,7 @@ let ranks = new Map(); // each area's place in the list, which stays the same wh
 let undoStack = [];
 let queue = Promise.resolve();
 let waiting = 0;
+let edits = 0; // counts the decisions that were made, saved or not
 
 const viewer = new Viewer([...document.querySelectorAll("svg")], {
   onBox(box) {
@@ -38,6 +40,7 @@ const viewer = new Viewer([...document.querySelectorAll("svg")], {
     change({ kind: "box", box }, (shown) => ({ action: shown.cover }));
     selectedKey = keyOf({ kind: "box", box });
   },
+  onBoxRefused: () => (byId("problem").textContent = "The box was not saved, because the photograph was still loading. Draw it again."),
   onSelect: (area) => select(area),
   onZoom: (zoom) => (byId("zoom").textContent = `${Math.round(100 * zoom)}%`),
 });
@@ -67,10 +70,17 @@ function enqueue(task) {
   showStatus();
 }
 
+// Return a function that tells whether the person has begun another change since, so that the photograph must stay.
+function watchEdits() {
+  const [before, draft] = [edits, viewer.draft];
+  return () => edits > before || viewer.isPressed || (viewer.draft !== null && viewer.draft !== draft);
+}
+
 function go(target) {
   if (target < 0 || target >= photographs.length) return;
   number = target;
-  enqueue(() => number === target && open(target));
+  const isEditing = watchEdits();
+  enqueue(() => number === target && !isEditing() && open(target));
 }
 
 async function open(target) {
@@ -108,13 +118,21 @@ async function save(decisions) {
     if (error.isOutdated) await open(view.number);
     throw new Error(`Not saved: ${error.message}`);
   }
+  await showFolder();
+}
+
+// Name the files that would be published although they are no results, or changed ones.
+async function showFolder() {
+  const problems = await (await ask("folder")).json();
+  byId("folder").textContent = problems.map((problem) => `In the output folder, ${problem}`).join("\n");
 }
 
 // Decide about areas of the photograph that is shown now. `choose` returns the decision for one of them.
 function change(areas, choose) {
-  const meant = view?.number;
+  const meant = view.number;
+  edits += 1;
   enqueue(async () => {
-    if (!view || view.number !== meant) return;
+    if (view?.number !== meant) throw new Error(`Not saved: ${photographs[meant].name} is no longer shown.`);
     const before = decisionsOf(view);
     const decisions = structuredClone(before);
     for (const area of [areas].flat()) {
@@ -128,22 +146,24 @@ function change(areas, choose) {
   });
 }
 
-function decide(action) {
+function decide(action, corrections) {
   const [kind, box] = selectedKey?.split(" ") ?? [];
   if (!view || !kind) return;
   change({ kind, box: box.split(",").map(Number) }, (_, now) => {
     const wasTried = now?.status === "replaced" || now?.reason;
-    return action === "replace" ? { action, draw: (now?.decision?.draw ?? 0) + (wasTried ? 1 : 0) } : { action };
+    const { draw = 0, age, sex } = now?.decision ?? {};
+    return action === "replace" ? { action, draw: draw + (wasTried ? 1 : 0), age, sex, ...corrections } : { action };
   });
 }
 
 // A check counts only for what the person has seen, so the key does nothing while a result loads or is rewritten.
 function check(checked) {
   if (!view || waiting) return;
+  const isEditing = watchEdits();
   enqueue(async () => {
     await save({ ...decisionsOf(view), checked });
     const following = nextUnchecked(view.number);
-    if (view.checked && following !== undefined && number === view.number) await open(following);
+    if (view.checked && following !== undefined && number === view.number && !isEditing()) await open(following);
   });
 }
 
@@ -175,8 +195,8 @@ function show(shown) {
     const rank = (area) => (area.is_doubtful ? (area.status === "suggested" ? 0 : 1) - area.confidence / 2 : 2 + area.box[0]);
     for (const area of view.areas) if (!ranks.has(keyOf(area))) ranks.set(keyOf(area), area.kind === "box" ? -1 : rank(area));
     view.areas.sort((one, two) => ranks.get(keyOf(one)) - ranks.get(keyOf(two)));
-    const { name, checked, has_no_face, doubts, kept } = view;
-    photographs[view.number] = { name, checked, has_no_face, doubts, kept };
+    const { name, checked, has_no_face, doubts, kept, dropped } = view;
+    photographs[view.number] = { name, checked, has_no_face, doubts, kept, dropped };
     showPhotograph(view.number);
   }
   viewer.show(view?.width ?? 1, view?.height ?? 1, view?.images ?? []);
@@ -205,9 +225,9 @@ function areaRow(area) {
 }
 
 function showPhotograph(at) {
-  const { name, checked, has_no_face, doubts, kept } = photographs[at];
+  const { name, checked, has_no_face, doubts, kept, dropped } = photographs[at];
   const urgent = checked ? [] : [has_no_face && "no face found", doubts && `${doubts} doubtful`].filter(Boolean);
-  const remarks = [checked && "✓ checked", ...urgent, kept && `${kept} kept`].filter(Boolean);
+  const remarks = [checked && "✓ checked", ...urgent, kept && `${kept} kept`, dropped && `${dropped} dropped`].filter(Boolean);
   const row = byId("photographs").children[at].firstChild;
   row.replaceChildren(element("span", name), element("small", remarks.join(", ") || "not checked"));
   Object.assign(row, { title: name, className: checked ? "checked" : urgent.length ? "urgent" : "" });
@@ -218,6 +238,7 @@ function showSelection() {
   viewer.draw();
   viewer.areas.forEach((area, at) => (byId("areas").children[at].firstChild.ariaCurrent = area === viewer.selected));
   for (const action of ["keep", "drop", "replace", "blur", "mosaic", "fill"]) button(action).disabled = !viewer.selected;
+  for (const key of ["age", "sex"]) Object.assign(byId(key), { value: viewer.selected?.decision?.[key] ?? "", disabled: !viewer.selected });
   button("drop").firstChild.textContent = viewer.selected?.kind === "box" ? "Remove " : "No face ";
   showStatus();
 }
@@ -226,7 +247,10 @@ function hint() {
   if (waiting) return view ? "Saving…" : "Loading…";
   if (!view) return "";
   if (viewer.draft) return "Arrows move the box, Shift and arrows resize it, Enter covers it, Esc cancels.";
-  if (photographs.every((item) => item.checked)) return "All photographs are checked. You can finish the review.";
+  if (photographs.every((item) => item.checked)) {
+    if (byId("folder").textContent) return "Do not publish the folder before you have dealt with the files named above.";
+    return "All photographs are checked. You can finish the review.";
+  }
   if (view.checked) return "Checked. A change takes the mark back.";
   if (viewer.selected?.reason) return `Covered: ${viewer.selected.reason}.`;
   if (suggestions().length) return `${counted(suggestions().length, "suggestion")} in blue, not covered. ↓ selects the next one, and Space scans the photograph.`;
@@ -239,7 +263,8 @@ function showStatus() {
   byId("panes").ariaBusy = waiting > 0;
   button("check").disabled = !view || waiting > 0;
   button("undo").disabled = !undoStack.length;
-  button("coverAll").disabled = !suggestions().length;
+  button("coverSuggestions").disabled = !suggestions().length;
+  button("keepAll").disabled = button("coverAll").disabled = !faces().length;
 }
 
 const COMMANDS = {
@@ -251,7 +276,9 @@ const COMMANDS = {
   nextArea: () => step(1),
   check: () => (viewer.draft ? viewer.endDraft(true) : check(true)),
   uncheck: () => check(false),
-  coverAll: () => suggestions().length && change(suggestions(), (shown) => ({ action: shown.cover })),
+  keepAll: () => faces().length && change(faces(), () => ({ action: "keep" })),
+  coverAll: () => faces().length && change(faces(), (shown, now) => ({ action: now?.cover ?? shown.cover })),
+  coverSuggestions: () => suggestions().length && change(suggestions(), (shown) => ({ action: shown.cover })),
   box: () => view && viewer.startDraft(),
   undo: () => enqueue(() => undoStack.length && save(undoStack.at(-1)).then(() => undoStack.pop())),
   deselect: () => (viewer.draft ? viewer.endDraft(false) : (select(null), viewer.fit())),
@@ -262,9 +289,10 @@ const COMMANDS = {
   actual: () => viewer.zoomBy(1 / viewer.zoom),
   help: () => byId("help").showModal(),
   finish: () => enqueue(async () => {
+    await showFolder();
     await ask("finish", { method: "POST" });
     document.body.className = "ended";
-    document.body.append(element("p", `The review has ended: ${byId("progress").textContent}. You can close this tab.`));
+    document.body.append(element("p", `The review has ended: ${byId("progress").textContent}. You can close this tab.`), byId("folder"));
     for (const part of document.querySelectorAll("header, nav, main, aside")) part.hidden = true;
     show(null);
   }),
@@ -277,18 +305,27 @@ function run(command) {
 
 document.addEventListener("click", (event) => {
   const pressed = event.target.closest("button");
-  if (event.detail && !byId("help").open) document.activeElement.blur(); // so that Enter does not press it again
+  if (event.detail && !byId("help").open && !event.target.closest("select")) document.activeElement.blur(); // so that Enter does not press it again
   if (pressed?.dataset.do) run(pressed.dataset.do);
 });
+
+for (const list of document.querySelectorAll("select")) {
+  list.addEventListener("change", () => {
+    decide("replace", { [list.id]: list.value || undefined });
+    list.blur();
+  });
+}
 
 document.addEventListener("keydown", (event) => {
   const key = event.key.toLowerCase();
   const isShortcut = event.altKey || ((event.ctrlKey || event.metaKey) && key !== "z");
   if (isShortcut || byId("help").open || (["enter", " "].includes(key) && event.target.closest("button") && !viewer.draft)) return;
+  if (event.target.closest("select")) return;
   const arrow = ARROWS[event.key];
   if (arrow && viewer.draft) viewer.nudgeDraft(...arrow, event.shiftKey);
   else if (arrow && event.shiftKey) viewer.pan(arrow[0] * 0.4, arrow[1] * 0.4);
   else if (!KEYS[key]) return;
+  else if (key === "k" && event.shiftKey) event.repeat || run("keepAll");
   else if (!event.repeat || REPEATED.has(KEYS[key])) run(KEYS[key]);
   event.preventDefault();
 });
@@ -296,6 +333,7 @@ document.addEventListener("keydown", (event) => {
 window.addEventListener("beforeunload", (event) => waiting > 1 && event.preventDefault());
 
 enqueue(async () => {
+  await showFolder();
   photographs = await (await ask("photographs")).json();
   const rows = photographs.map((_, at) => element("li", Object.assign(element("button"), { tabIndex: at ? -1 : 0, onclick: () => go(at) })));
   byId("photographs").replaceChildren(...rows);

@@ -25,9 +25,11 @@ export class Viewer {
   areas = [];
   selected = null;
   draft = null; // the box that is being drawn
+  isPressed = false; // whether the pointer is down, so that a box may follow
+  #changes = 0; // counts the times that the pane was emptied or filled
 
-  constructor(panes, { onBox, onSelect, onZoom }) {
-    Object.assign(this, { panes, onBox, onSelect, onZoom });
+  constructor(panes, { onBox, onBoxRefused, onSelect, onZoom }) {
+    Object.assign(this, { panes, onBox, onBoxRefused, onSelect, onZoom });
     for (const pane of panes) {
       pane.addEventListener("contextmenu", (event) => event.preventDefault());
       pane.addEventListener("pointerdown", (event) => this.#drag(pane, event));
@@ -51,6 +53,7 @@ export class Viewer {
   // Show one image in each pane, or nothing if there is none.
   show(width, height, images) {
     Object.assign(this, { width, height });
+    if (this.panes[0].querySelector("image").hasAttribute("href") !== images.length > 0) this.#changes += 1;
     this.panes.forEach((pane, at) => {
       const image = place(pane.querySelector("image"), [0, 0, width, height]);
       if (images[at]) image.setAttribute("href", images[at].src);
@@ -162,7 +165,10 @@ export class Viewer {
     const pans = down.button > 0 || down.shiftKey;
     const listening = new AbortController();
     const listen = (name, handle) => pane.addEventListener(name, handle, { signal: listening.signal });
+    const changes = this.#changes;
     let hasMoved = false;
+    this.isPressed = !pans;
+    listening.signal.onabort = () => (this.isPressed = false);
     pane.setPointerCapture(down.pointerId);
     listen("pointermove", (event) => {
       const [x, y] = this.#point(pane, event);
@@ -174,8 +180,10 @@ export class Viewer {
     });
     listen("pointerup", () => {
       listening.abort();
-      if (hasMoved) this.endDraft(true);
-      else if (!pans) this.onSelect(this.#areaAt(start));
+      const wasShown = changes === this.#changes && pane.querySelector("image").hasAttribute("href");
+      if (hasMoved) this.endDraft(wasShown);
+      if (hasMoved && !wasShown) this.onBoxRefused();
+      if (!hasMoved && !pans) this.onSelect(this.#areaAt(start));
     });
     listen("pointercancel", () => {
       listening.abort();

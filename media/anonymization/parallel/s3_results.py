@@ -12,14 +12,16 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final
 
+from ....consensus.base.hashing import sha256
 from ...errors import FileRejected
-from ...files.image_finder import FoundImage, is_image
+from ...files.file_sources import Source
+from ...files.image_finder import FoundImage
 from ...files.result_folder import RESULT_GROWTH_MAX
 from ...files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
 from ...files.temporary import temporary_folder
-from ...formats.identification import MAX_FILE_BYTES
+from ...formats.identification import MAX_FILE_BYTES, format_of
 from ..anonymization_json import RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, AnonymizationMethod, ResultEntry
-from ..output_listings import RecordedFolder, not_empty_error
+from ..output_listings import LISTINGS, RecordedFolder, not_empty_error
 
 UPLOAD_SECONDS: Final = 2
 """The shortest time between two uploads. A killed run loses the results since the last one."""
@@ -28,7 +30,11 @@ LISTING_SHARE: Final = 0.1
 
 As those two files grow, uploads become rarer.
 """
-LISTINGS: Final = (RECORD_FILE, SHEET_FILE)
+LISTING_TYPES: Final = {RECORD_FILE: "application/json", SHEET_FILE: "text/html"}
+OLD_VERSIONS: Final = (
+    "the bucket keeps old versions, so an earlier {} can still be read, with whatever it showed. Delete its old "
+    "versions, for example with `aws s3api delete-object --version-id`."
+)
 
 
 class S3Results(RecordedFolder):
@@ -63,9 +69,12 @@ class S3Results(RecordedFolder):
         return name in self._stored.sizes or super().has(name)
 
     def read_result(self, image: FoundImage) -> bytes:
-        if image.output_name not in self._stored.sizes:
+        name = image.output_name
+        if name not in self._stored.sizes:
             return super().read_result(image)
-        return self._stored.read(image.output_name, max_bytes=RESULT_GROWTH_MAX * MAX_FILE_BYTES)
+        data = self._read(name)
+        self._hashes[name] = len(data), sha256(data)
+        return data
 
     def add(self, image: FoundImage, data: bytes, entry: ResultEntry) -> None:
         """List an anonymised image, and keep it for the next upload."""
@@ -83,7 +92,7 @@ class S3Results(RecordedFolder):
     def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
         if data is not None:
             self.flush()
-            self._stored.client.write(self.location / image.output_name, data)
+            self._write(image.output_name, data, is_replacing=True)
         super().update(image, None, entry)
 
     def flush(self) -> None:
@@ -91,9 +100,18 @@ class S3Results(RecordedFolder):
         if self._waiting:
             self._upload_all()
 
-    def unrecorded(self) -> list[str]:
-        unknown = (name for name in self._stored.names if name not in self.entries and name not in LISTINGS)
-        return [name for name in unknown if is_image(self._stored, name)]
+    def _files(self) -> Source:
+        self._stored.refresh()
+        return self._stored
+
+    def _version(self, name: str) -> object:
+        """Return a file's size, so that a run downloads each result at most once."""
+        return self._stored.sizes[name] if name in self._stored.sizes else super()._version(name)
+
+    def _read(self, name: str) -> bytes:
+        if name not in self._stored.sizes:
+            return super()._read(name)
+        return self._stored.read(name, max_bytes=RESULT_GROWTH_MAX * MAX_FILE_BYTES)
 
     def _rewrite(self, sheet_end: bytes = b"") -> None:
         super()._rewrite(sheet_end)
@@ -111,6 +129,16 @@ class S3Results(RecordedFolder):
         self._upload_at = time.monotonic() + pause
 
     def _upload(self, name: str) -> None:
-        data = (self.path / name).read_bytes()
-        self._stored.client.write(self.location / name, data)
-        self._stored.sizes[name] = len(data)
+        self._write(name, (self.path / name).read_bytes(), is_replacing=name in self.deleted)
+
+    def _write(self, name: str, data: bytes, *, is_replacing: bool) -> None:
+        found = format_of(data)
+        media_type = found.media_type if found else LISTING_TYPES.get(name)
+        is_versioned = self._stored.client.write(self.location / name, data, media_type)
+        self._stored.sizes[name], self._hashes[name] = len(data), (len(data), sha256(data))
+        if (
+            is_versioned
+            and is_replacing
+            and (warning := OLD_VERSIONS.format(self.location / name)) not in self.warnings
+        ):
+            self.warnings.append(warning)

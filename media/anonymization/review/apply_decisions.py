@@ -18,7 +18,9 @@ from ...errors import ConfigError
 from ..alignment import Array, Box
 from ..anonymization_json import ResultEntry
 from ..anonymize_one_image import SEEDS, AnonymizedImage
+from ..conversion.output_options import Size
 from ..detection import Face, Findings
+from ..face_covers import Cover
 from ..replacement import Action, CoveredFace, Treatment
 from .decisions import DROP, Decision, PhotographDecisions
 
@@ -62,6 +64,11 @@ class Area:
         return None if self.decision.action == DROP else Action(self.decision.action)
 
     @property
+    def is_hidden(self) -> bool:
+        """Whether the area is to get a new face or a cover."""
+        return self.action not in {None, Action.KEEP}
+
+    @property
     def treatment(self) -> Treatment | None:
         """The instruction to replace, cover or keep this area of the photograph; None if the area is to be ignored."""
         if self.action is None:
@@ -70,7 +77,9 @@ class Area:
         can_be_aligned = self.face.placement or self.face.profile_placement
         is_face = self.kind is not AreaKind.BOX or (is_replaced and can_be_aligned)
         seed = self.seed + (self.decision.draw if self.decision else 0) if is_replaced else None
-        return Treatment(target=self.face if is_face else self.face.box, action=self.action, seed=seed)
+        age, sex = (self.decision.age, self.decision.sex) if self.decision else (None, None)
+        target = self.face if is_face else self.face.box
+        return Treatment(target=target, action=self.action, seed=seed, age=age, sex=sex)
 
     @property
     def frame(self) -> Box:
@@ -105,25 +114,27 @@ def recovered_areas(entry: ResultEntry, found: Findings, default: Action) -> tup
     suggestion. `default` is the action for a face about which the reviewer decides nothing.
     """
     detections, outcomes = (*found.faces, *found.suggestions), recorded_faces(entry)
-    boxes = [*(face.box for face in outcomes), *entry.kept]
+    visible = {**dict.fromkeys(entry.kept, Action.KEEP.value), **dict.fromkeys(entry.dropped, DROP)}
+    boxes, chosen = [*(face.box for face in outcomes), *visible], dict(entry.chosen)
     matches = _pairs(_overlaps(boxes, [face.box for face in detections]))
     areas = []
     for at, box in enumerate(boxes):
         face = detections[matches[at]] if at in matches else Face(box=box, placement=None)
+        outcome, action = (outcomes[at], chosen.get(box)) if at < len(outcomes) else (None, visible[box])
+        if outcome and action not in {None, Action.REPLACE}:
+            outcome = replace(outcome, cover=Cover(action))
+        decision = None if action is None else Decision(box=face.box, action=action)
         area = Area(kind=AreaKind.FACE, face=face, default=default, is_repeatable=False)
-        if at < len(outcomes):
-            areas.append(replace(area, outcome=outcomes[at]))
-        else:
-            areas.append(replace(area, decision=Decision(box=face.box, action=Action.KEEP)))
+        areas.append(replace(area, decision=decision, outcome=outcome))
     for box in entry.boxes:
-        area = _drawn(Decision(box=box, action=Action.FILL))
+        area = _drawn(Decision(box=box, action=chosen.get(box, Action.FILL)))
         areas.append(replace(area, is_repeatable=False, outcome=CoveredFace(box=box, is_replaced=False)))
     listed = set(matches.values())
     untreated = (face for at, face in enumerate(detections) if at not in listed)
     return (*areas, *(Area(kind=AreaKind.SUGGESTION, face=face) for face in untreated))
 
 
-def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: tuple[int, int]) -> list[Area]:
+def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: Size) -> list[Area]:
     """Apply a review's `decisions` to the areas of a photograph, in place of all earlier decisions.
 
     Nothing is drawn, so the `outcome` of each area stays. The earlier areas keep their positions in the list,
@@ -134,14 +145,8 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: t
             latter is no error if the decisions name the photograph's hash, since another search may have
             found it.
     """
-    detected = [at for at, area in enumerate(areas) if area.kind is not AreaKind.BOX]
-    wanted = [item.box for item in decisions.faces]
-    overlaps = np.maximum(
-        _overlaps(wanted, [areas[at].face.box for at in detected]),
-        0.99 * _overlaps(wanted, [areas[at].frame for at in detected]),  # as --json prints it
-    )
-    matches = _pairs(overlaps)
-    chosen = {detected[at]: decisions.faces[number] for number, at in matches.items()}
+    matches = matching_areas([item.box for item in decisions.faces], areas)
+    chosen = {at: decisions.faces[number] for number, at in matches.items()}
     unmatched = [item for number, item in enumerate(decisions.faces) if number not in matches]
     for item in unmatched:
         if item.action == Action.KEEP and decisions.photograph_hash is None:
@@ -160,6 +165,30 @@ def decided_areas(areas: Sequence[Area], decisions: PhotographDecisions, size: t
     return result + list(map(_drawn, boxes.values()))
 
 
+def matching_areas(boxes: Sequence[Box], areas: Sequence[Area]) -> dict[int, int]:
+    """Pair boxes with the detections among `areas` that they mean. Return a dict from box to area, by position."""
+    return _pairs(_detection_overlaps(boxes, areas))
+
+
+def fitted(
+    decisions: PhotographDecisions, areas: Sequence[Area], full: Size, size: Size
+) -> PhotographDecisions:
+    """Return `decisions` in pixels of a result of `size`, whose photograph has the size `full`.
+
+    Decisions that state no size are in pixels of the photograph. But `--json` prints pixels of the result, so
+    those are assumed if the faces then fit the detections better.
+    """
+    choices = [
+        decisions.scaled(given, size) for given in ([decisions.size] if decisions.size else [full, size])
+    ]
+
+    def fit(choice: PhotographDecisions) -> float:
+        best = _detection_overlaps([item.box for item in choice.faces], areas).max(axis=1, initial=0)
+        return float(best[best >= OVERLAP_MIN].sum())
+
+    return max(choices, key=fit)
+
+
 def entry_with(entry: ResultEntry, areas: Sequence[Area]) -> ResultEntry:
     """Return a copy of an image's entry in `anonymization.json` that lists the faces and boxes in `areas`."""
     hidden = sorted(((area.outcome, area.kind) for area in areas if area.outcome), key=lambda x: x[0].box)
@@ -172,6 +201,12 @@ def entry_with(entry: ResultEntry, areas: Sequence[Area]) -> ResultEntry:
         fill_reasons=tuple(face.fill_reason or "" for face, is_box in covers if not is_box),
         boxes=tuple(face.box for face, is_box in covers if is_box),
         kept=tuple(sorted(area.face.box for area in areas if area.action is Action.KEEP)),
+        dropped=tuple(
+            sorted(area.face.box for area in areas if area.kind is AreaKind.FACE and not area.action)
+        ),
+        chosen=tuple(
+            sorted((area.frame, area.decision.action) for area in areas if area.decision and area.outcome)
+        ),
     )
 
 
@@ -179,7 +214,7 @@ def _drawn(decision: Decision) -> Area:
     return Area(kind=AreaKind.BOX, face=Face(box=decision.box, placement=None), decision=decision)
 
 
-def _clipped(decision: Decision, size: tuple[int, int]) -> Decision:
+def _clipped(decision: Decision, size: Size) -> Decision:
     left, top, right, bottom = np.clip(decision.box, 0, 2 * size).tolist()
     if left == right or top == bottom:
         raise ConfigError(
@@ -187,6 +222,14 @@ def _clipped(decision: Decision, size: tuple[int, int]) -> Decision:
             hint="give boxes in pixels of the upright photograph",
         )
     return replace(decision, box=(left, top, right, bottom))
+
+
+def _detection_overlaps(boxes: Sequence[Box], areas: Sequence[Area]) -> Array:
+    overlaps = np.maximum(
+        _overlaps(boxes, [area.face.box for area in areas]),
+        0.99 * _overlaps(boxes, [area.frame for area in areas]),  # as --json prints it
+    )
+    return np.asarray(overlaps * [area.kind is not AreaKind.BOX for area in areas])
 
 
 def _overlaps(rows: Sequence[Box], columns: Sequence[Box]) -> Array:

@@ -12,9 +12,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from ....consensus.base.hashing import sha256
 from ...errors import FileRejected
 from ..alignment import Box
-from ..replacement import Action
+from ..conversion.output_options import Size, scaled_box
+from ..replacement import AGES, SEXES, Action
 
 FORMAT: Final = "facechain-decisions-1"
 DROP: Final = "drop"
@@ -34,6 +36,10 @@ class Decision:
     """What to do with the face or rectangle, such as `replace`, `blur` or `keep`; one of `ACTIONS`."""
     draw: int = 0
     """Selects the synthetic face for the action `replace`. A reviewer raises this number to get a different face."""
+    age: str | None = None
+    """With `replace`, the age group of the new face, if the estimate is wrong."""
+    sex: str | None = None
+    """With `replace`, the apparent sex of the new face, if the estimate is wrong."""
 
     @property
     def hides(self) -> bool:
@@ -42,12 +48,15 @@ class Decision:
 
     def to_json(self) -> dict[str, Any]:
         """Return the decision as it appears in the decisions file."""
-        return {"box": self.box, "action": self.action} | ({"draw": self.draw} if self.draw else {})
+        optional = {"draw": self.draw, "age": self.age, "sex": self.sex}
+        return {"box": self.box, "action": self.action} | {
+            key: value for key, value in optional.items() if value
+        }
 
     @classmethod
     def from_json(cls, item: Any) -> Decision:
         """Parse a decision. Raise ValueError, with a sentence for the user, if it is invalid."""
-        _check_keys(item, "box", "action", "draw")
+        _check_keys(item, "box", "action", "draw", "age", "sex")
         box, action, draw = item.get("box"), item.get("action"), item.get("draw", 0)
         is_box = isinstance(box, list) and len(box) == len("ltrb") and all(map(_is_number, box))
         if not is_box or box[0] >= box[2] or box[1] >= box[3]:
@@ -56,9 +65,14 @@ class Decision:
             raise ValueError(f"the action must be one of {', '.join(ACTIONS)}, not {_shown(action)}")
         if not _is_number(draw) or draw < 0:
             raise ValueError(f"draw must be a number from 0 to {NUMBER_MAX:,}, not {_shown(draw)}")
+        for key, choices in (("age", AGES), ("sex", SEXES)):
+            if item.get(key) not in (None, *choices):
+                raise ValueError(f"{key} must be one of {', '.join(choices)}, not {_shown(item[key])}")
+            if item.get(key) and action != Action.REPLACE:
+                raise ValueError(f"{key} describes a new face, so it needs the action replace")
         left, top, right, bottom = box
         outward = int(left // 1), int(top // 1), -int(-right // 1), -int(-bottom // 1)
-        return cls(box=outward, action=action, draw=int(draw))
+        return cls(box=outward, action=action, draw=int(draw), age=item.get("age"), sex=item.get("sex"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +88,21 @@ class PhotographDecisions:
     """The SHA-256, in hex, of the original file that the decisions were made for; None if any file will do."""
     result_hash: str | None = None
     """The SHA-256, in hex, of the anonymised file that the reviewer approved; None if the approval covers any version."""
+    size: Size | None = None
+    """The width and height of the image that the boxes were measured in; None for the upright photograph."""
+
+    @property
+    def digest(self) -> str:
+        """A short hash by which these decisions are recognised again. Nothing of the original file goes into it."""
+        return sha256(json.dumps(replace(self, photograph_hash=None).to_json()).encode()).hex()[:16]
+
+    def scaled(self, given: Size, wanted: Size) -> PhotographDecisions:
+        """Return the decisions for an image of the size `wanted`, if their boxes are in one of the size `given`."""
+        faces, boxes = (
+            tuple(replace(item, box=scaled_box(item.box, given, wanted)) for item in items)
+            for items in (self.faces, self.boxes)
+        )
+        return replace(self, faces=faces, boxes=boxes, size=wanted)
 
     def only_hiding(self) -> PhotographDecisions:
         """Return only the decisions that hide something. These are harmless even if made for another photograph."""
@@ -82,18 +111,18 @@ class PhotographDecisions:
 
     def to_json(self) -> dict[str, Any]:
         """Return the photograph's entry in the decisions file."""
-        hashes = {"sha256": self.photograph_hash, "result_sha256": self.result_hash}
+        optional = {"sha256": self.photograph_hash, "result_sha256": self.result_hash, "size": self.size}
         return {
             "faces": [item.to_json() for item in self.faces],
             "boxes": [item.to_json() for item in self.boxes],
             "checked": self.is_checked,
-            **{key: digest for key, digest in hashes.items() if digest},
+            **{key: value for key, value in optional.items() if value},
         }
 
     @classmethod
     def from_json(cls, item: Any) -> PhotographDecisions:
         """Parse a photograph's entry. Raise ValueError, with a sentence for the user, if it is invalid."""
-        _check_keys(item, "faces", "boxes", "checked", "sha256", "result_sha256")
+        _check_keys(item, "faces", "boxes", "checked", "sha256", "result_sha256", "size")
         if not isinstance(is_checked := item.get("checked", False), bool):
             raise ValueError(f"checked must be true or false, not {_shown(is_checked)}")  # noqa: TRY004
         return cls(
@@ -102,6 +131,7 @@ class PhotographDecisions:
             is_checked=is_checked,
             photograph_hash=_hash(item, "sha256"),
             result_hash=_hash(item, "result_sha256"),
+            size=_size(item.get("size")),
         )
 
 
@@ -166,6 +196,16 @@ def _hash(item: Any, key: str) -> str | None:
     if text is not None and not (isinstance(text, str) and re.fullmatch("[0-9a-fA-F]{64}", text)):
         raise ValueError(f"{key} must have 64 hexadecimal digits, not {_shown(text)}")
     return text and text.lower()
+
+
+def _size(size: Any) -> Size | None:
+    if size is None:
+        return None
+    if not (
+        isinstance(size, list) and len(size) == 2 and all(_is_number(side) and side >= 1 for side in size)
+    ):
+        raise ValueError(f"size must be [width, height] in pixels, not {_shown(size)}")
+    return int(size[0]), int(size[1])
 
 
 def _is_number(value: Any) -> bool:

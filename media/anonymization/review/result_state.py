@@ -15,7 +15,7 @@ from ..cover_reasons import FillReason
 from ..detection import Face
 from ..face_covers import Cover
 from ..replacement import Action, CoveredFace
-from .apply_decisions import Area, AreaKind
+from .apply_decisions import Area, AreaKind, entry_with
 from .decisions import Decision, PhotographDecisions
 
 
@@ -45,6 +45,16 @@ class ResultState:
             is_checked=self.entry.is_checked,
             photograph_hash=self.photograph_hash,
             result_hash=self.entry.file_hash.hex() if self.entry.is_checked else None,
+            size=(self.entry.width, self.entry.height) if self.entry.is_reduced else None,
+        )
+
+    def agrees_with(self, entry: ResultEntry) -> bool:
+        """Return whether this describes the result that the record has, and lacks no decision made elsewhere."""
+        own = entry_with(self.entry, self.areas)
+        return (
+            (own.file_hash, own.hidden, own.kept) == (entry.file_hash, entry.hidden, entry.kept)
+            and set(entry.chosen) <= set(own.chosen)
+            and set(entry.dropped) <= set(own.dropped)
         )
 
     def to_json(self) -> dict[str, Any]:

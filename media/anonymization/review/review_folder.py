@@ -1,7 +1,8 @@
 """Keeps the private files of a review, apart from the folder of results that gets published.
 
 The review folder has `decisions.json`, and one file for each result that says how it was made. The latter
-are a cache: if one is lost, the photograph is searched again when it is next corrected.
+are a cache: if one is lost, the photograph is searched again when it is next corrected. Saved decisions never
+change an existing result, and a result that is made again gets only those that hide something.
 """
 
 from __future__ import annotations

@@ -4,6 +4,7 @@ import hashlib
 import json
 import pickle
 import shutil
+from functools import partial
 
 import numpy as np
 import pytest
@@ -12,16 +13,19 @@ from PIL import Image
 from facechain.media.anonymization import anonymize_files, output_listings
 from facechain.media.anonymization.anonymize_folder import open_run
 from facechain.media.anonymization.anonymize_review_and_mark import (
+    HIDDEN_AGAIN,
     OTHER_ORIGINAL,
     Anonymizer,
     finish_photograph,
 )
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE, MALE
 from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.errors import ConfigError, FileRejected
 from support import marking
-from support.photographs import DETECTOR, SKIN, file_of, opened, scene
+from support.photographs import DETECTOR, SKIN, drawn_faces, file_of, opened, scene
 
 
 def freckled(image):
@@ -181,11 +185,11 @@ def test_a_check_survives_marking_and_a_correction_says_that_the_mark_is_gone(fo
     assert (file.is_marked, "--mark" in file.notes[0], folders.is_recorded()) == (False, True, True)
 
 
-def test_a_deleted_result_is_made_again_with_its_decisions_but_is_not_checked(folders):
+def test_a_deleted_result_is_made_again_with_its_covers_but_keeps_no_face_and_is_not_checked(folders):
     folders.run(KEEP_AND_COVER | {"checked": True})
     folders.result.unlink()
     file = folders.run()
-    assert (len(file.kept), len(file.boxes), file.is_checked) == (1, 1, False)
+    assert (file.kept, len(file.boxes), file.is_checked, file.notes) == ((), 1, False, (HIDDEN_AGAIN,))
 
 
 def test_no_face_is_kept_in_another_photograph_of_the_same_name(folders):
@@ -224,15 +228,16 @@ def test_an_edited_result_is_not_checked_and_a_correction_hides_its_faces_again(
     edited = SCENE.copy()
     edited[150:, :60] = edited[50:70, 22:26] = 0
     folders.result.write_bytes(file_of(edited))
-    assert (folders.run().is_checked, folders.is_recorded()) == (False, False)
+    report = folders.report()
+    assert (report.files[0].is_checked, len(report.failed), folders.is_recorded()) == (False, 1, False)
     folders.run(KEEP_AND_COVER)
     assert not any(has_real_pixel(folders.pixels(), box) for box in (FIRST, SECOND))
     assert folders.pixels()[50:70, 22:26].max() == 0
     assert (folders.pixels()[150:, :60].max(), folders.is_recorded()) == (0, True)
 
 
-@pytest.mark.parametrize("is_written", [False, True])
-def test_the_next_run_knows_whichever_file_an_interrupted_rewrite_left(folders, monkeypatch, is_written):
+@pytest.mark.parametrize("is_written, keeps", [(False, True), (True, False), (True, True)])
+def test_an_interrupted_rewrite_is_accepted_unless_it_uncovers(folders, monkeypatch, is_written, keeps):
     def die(path, content, write=output_listings.write_file):
         if is_written and path == folders.result:
             write(path, content)
@@ -243,9 +248,11 @@ def test_the_next_run_knows_whichever_file_an_interrupted_rewrite_left(folders, 
     with monkeypatch.context() as patch:
         patch.setattr(output_listings, "write_file", die)
         with pytest.raises(SystemExit):
-            folders.run(KEEP_AND_COVER)
+            folders.run(KEEP_AND_COVER if keeps else {"boxes": KEEP_AND_COVER["boxes"]})
     assert folders.is_recorded() != is_written
-    assert (len(folders.run().kept), folders.is_recorded()) == (is_written, True)
+    report = folders.report()
+    assert bool(report.failed) == (is_written and keeps) != folders.is_recorded()
+    assert len(report.files[0].boxes) == (not keeps)
     folders.run(KEEP_AND_COVER)
     assert np.array_equal(folders.pixels()[:130, :200], before[:130, :200])
 
@@ -277,6 +284,12 @@ def test_decisions_about_an_unknown_name_or_in_the_published_folder_are_errors(f
         ('{"boxes": [{"box": [9, 9, 5, 5], "action": "blur"}]}', r"\[left, top, right, bottom\]"),
         ('{"boxes": [{"box": [0, 0, NaN, 5], "action": "blur"}]}', "a box must be"),
         ('{"faces": [{"box": [0, 0, 5, 5], "action": "hide"}]}', 'not "hide"'),
+        (
+            '{"faces": [{"box": [0, 0, 5, 5], "action": "replace", "age": 7}]}',
+            "age must be one of baby, child",
+        ),
+        ('{"faces": [{"box": [0, 0, 5, 5], "action": "blur", "sex": "male"}]}', "needs the action replace"),
+        ('{"size": [0, 5]}', "size must be"),
         ('{"checked": "no"}', "true or false"),
         ('{}, "a.jpg": {}', "appears twice"),
     ],
@@ -293,3 +306,24 @@ def test_the_work_on_one_photograph_can_go_to_another_process(folders):
         job = run.job(run.images[0])
     done = finish_photograph(pickle.loads(pickle.dumps(job)), anonymizer)
     assert pickle.loads(pickle.dumps(done)).state == job.states[0]
+
+
+@pytest.mark.parametrize("steer", [True, False])
+def test_a_decision_corrects_the_age_and_sex_of_one_new_face(folders, monkeypatch, steer):
+    model, painted = shipped_painter().model, []
+    paint = model.paint
+    monkeypatch.setattr(
+        model, "paint", lambda crop, values, rng: painted.append(values) or paint(crop, values, rng)
+    )
+    folders.run(steer=steer)
+    for age, sex, wanted in (("child", "male", [-1, 1]), ("senior", "female", [1.5, 0])):
+        painted.clear()
+        folders.run({"faces": [{"box": FIRST, "action": "replace", "age": age, "sex": sex}]}, steer=steer)
+        assert painted[0][[AGE, MALE]].tolist() == wanted
+
+
+def test_a_doubtful_face_is_painted_only_if_a_decision_asks_for_it(folders):
+    detector = FaceSearch(partial(drawn_faces, confidence=0.75), name="unsure")
+    assert not any(face.is_replaced for face in folders.run(None, detector).faces)
+    file = folders.run({"faces": [{"box": FIRST, "action": "replace"}]}, detector)
+    assert [face.is_replaced for face in file.faces] == [True, False, False]

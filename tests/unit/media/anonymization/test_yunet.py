@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import socket
 import subprocess
 import sys
 import threading
@@ -75,6 +76,18 @@ def test_nothing_is_written_without_the_right_download(tmp_path, content, messag
     assert not (tmp_path / "out").exists()
 
 
+def test_without_a_connection_the_download_fails_at_once_with_one_message(tmp_path):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        hub = {"HF_ENDPOINT": f"http://127.0.0.1:{closed.getsockname()[1]}", "HF_HOME": str(tmp_path)}
+        inherited = {key: value for key, value in os.environ.items() if not key.startswith("HF_")}
+        command = [sys.executable, "-m", "facechain", "anonymize", tmp_path, "--out", tmp_path / "out"]
+        environment = inherited | hub | {"HF_HUB_DISABLE_TELEMETRY": "1", "no_proxy": "127.0.0.1"}
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr.count("\n")) == (3, 1), done.stderr
+    assert "cannot download the face detector" in done.stderr
+
+
 def test_another_file_and_a_missing_package_are_named(tmp_path, monkeypatch):
     (tmp_path / "other.onnx").write_bytes(b"other")
     with pytest.raises(ConfigError, match=hashlib.sha256(b"other").hexdigest()):
@@ -104,6 +117,7 @@ def test_a_cached_file_is_used_without_a_request_unless_it_is_damaged(tmp_path, 
     monkeypatch.setattr(
         huggingface_hub, "hf_hub_download", lambda *_, **options: requests.append(options) or "new"
     )
+    monkeypatch.setattr(huggingface_hub, "get_hf_file_metadata", lambda *_, **__: None)
     monkeypatch.setattr(yunet, "SHA256", hashlib.sha256(b"weights").hexdigest())
     assert (yunet._cached_or_downloaded(), requests) == (snapshots / "2" / FILE, [])
     (snapshots / "2" / FILE).unlink()

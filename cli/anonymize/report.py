@@ -1,0 +1,141 @@
+"""Prints what `facechain anonymize` has done, and how the output folder compares with its record."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
+
+from ..common.failed_files import raise_failures
+from ..common.output import emit, say
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
+    from ...media.files.s3_folders import S3Path
+
+OPTIONS: Final = {
+    "replace": "--no-replace",
+    "cover": "--cover",
+    "keep_credit": "--keep-credit",
+    "max_size": "--max-size",
+    "quality": "--quality",
+}
+
+
+def print_report(report: AnonymizationReport, out: Path | S3Path, *, as_json: bool) -> None:
+    """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
+    content = {
+        "images": [_file_json(file) for file in report.files],
+        "without_face": [str(file.result) for file in report.without_face],
+        "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
+        "contact_sheet": report.contact_sheet and str(report.contact_sheet),
+        "folder": asdict(report.folder),
+        "warnings": report.warnings,
+    }
+    new = [file for file in report.files if not file.is_from_earlier_run]
+    lines = [f"{file.result}: {_outcome(file)}" for file in sorted(new, key=lambda file: not file.faces)]
+    if earlier := sum(file.is_from_earlier_run and not file.is_changed for file in report.files):
+        lines.insert(0, f"{counted(earlier, 'image')} already finished by an earlier run")
+    emit(content, as_json=as_json, lines=lines)
+    for file in report.files:
+        for note in file.notes:
+            say(f"note: {file.result}: {note}")
+        for warning in () if file.is_checked else file.warnings:
+            say(f"warning: {file.result}: {warning}")
+    if report.without_face:
+        say(
+            f"warning: no face was found in {counted(len(report.without_face), 'image')}; only metadata was removed"
+        )
+    _warn_of_other_options(report)
+    if rewritten := sum(file.is_rewritten for file in report.files):
+        say(
+            f"note: {counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
+            "you had registered one with other pixels, submit it again and retract the earlier registration."
+        )
+    _say_folder(report, out)
+    raise_failures((item.source, item.error) for item in report.failed)
+
+
+def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
+    """Say what the whole output folder shows, including the results of other runs."""
+    from ...media.anonymization.contact_sheet import LIMITS
+
+    folder, failed = report.folder, {item.source for item in report.failed}
+    printed = {file.result for file in report.files if not file.is_from_earlier_run}
+    for item in folder.visible:
+        if out / item.name not in printed:
+            say(f"note: {out / item.name}: {', '.join(_visible(item.kept, item.dropped))}")
+    for warning in report.warnings:
+        say(f"warning: {warning}")
+    for name, problem in folder.problems():
+        if str(out / name) not in failed:
+            say(f"warning: {out / name} {problem}")
+    if folder.checked:
+        others = len(folder.other_files)
+        beside = f" The folder also has {counted(others, 'other file')}." if others else ""
+        say(f"A person has checked {folder.checked:,} of {counted(folder.results, 'image')}.{beside}")
+    if report.contact_sheet and (folder.checked < folder.results or folder.other_files):
+        say(
+            f"Look for missed faces before you publish: add --review, or open {report.contact_sheet}. {LIMITS}"
+        )
+
+
+def _warn_of_other_options(report: AnonymizationReport) -> None:
+    for name, option in OPTIONS.items():
+        if files := [file for file in report.files if name in file.other_options]:
+            say(
+                f"warning: another choice of {option} stays in {counted(len(files), 'earlier result')}, such as "
+                f"{files[0].result}. To apply the new choice, choose another --out, or delete the results and run "
+                "the command again."
+            )
+
+
+def _file_json(file: AnonymizedFile) -> dict[str, Any]:
+    return {
+        "image": file.source,
+        "result": str(file.result),
+        "faces": [
+            {
+                "box": list(face.box),
+                "replaced": face.is_replaced,
+                "fill_reason": face.fill_reason,
+                "stand_in": face.has_stand_in,
+            }
+            for face in file.faces
+        ],
+        "boxes": file.boxes,
+        "kept": file.kept,
+        "dropped": file.dropped,
+        "changed": file.is_changed,
+        "checked": file.is_checked,
+        "rewritten": file.is_rewritten,
+        "marked": file.is_marked,
+        "from_earlier_run": file.is_from_earlier_run,
+        "other_options": list(file.other_options),
+        "notes": list(file.notes),
+        "warnings": list(file.warnings),
+    }
+
+
+def _outcome(file: AnonymizedFile) -> str:
+    from ...media.anonymization.cover_reasons import explain_fills
+
+    replaced = sum(face.is_replaced for face in file.faces)
+    phrases = [f"{counted(replaced, 'face')} replaced"] if replaced else []
+    if stand_ins := sum(face.has_stand_in for face in file.faces):
+        phrases[0] += f" ({stand_ins:,} from stand-ins)"
+    phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
+    if file.boxes:
+        phrases.append(f"{counted(len(file.boxes), 'rectangle')} covered")
+    return ", ".join(phrases + _visible(len(file.kept), len(file.dropped))) or "no face found"
+
+
+def _visible(kept: int, dropped: int) -> list[str]:
+    phrases = [f"{counted(kept, 'real face')} kept"] if kept else []
+    return phrases + ([f"{counted(dropped, 'detection')} dropped and left visible"] if dropped else [])
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a number with its noun, such as "1 face" or "2 faces"."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

@@ -1,0 +1,84 @@
+"""Keeps what a person has hidden from being uncovered by accident.
+
+A result that is made again gets the covers of its predecessor, but no decision that uncovers. A decisions file
+may remove covers, and they are then named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from ..alignment import Box
+from ..anonymization_json import ResultEntry
+from ..conversion.output_options import Size, scaled_box
+from .apply_decisions import Area, AreaKind, decided_areas, matching_areas
+from .decisions import Decision, PhotographDecisions
+
+
+def with_earlier_covers(
+    areas: Sequence[Area],
+    size: Size,
+    saved: PhotographDecisions | None,
+    deleted: ResultEntry | None,
+    cover: str,
+) -> list[Area]:
+    """Add to the areas of a new result, of `size`, the covers that an earlier result of that name had.
+
+    `saved` are the decisions in the private folder, in pixels of the new result. `deleted` is the earlier result's
+    entry in the record. Either may be missing. A suggestion gets `cover` if the entry shows that it was hidden.
+    """
+    result = list(areas) if saved is None else _with_covers(areas, saved, size)
+    if deleted is None:
+        return result
+    actions, earlier_size = dict(deleted.chosen), (deleted.width, deleted.height)
+    recorded = PhotographDecisions(
+        faces=tuple(
+            Decision(box=box, action=action) for box, action in deleted.chosen if box not in deleted.boxes
+        ),
+        boxes=tuple(Decision(box=box, action=actions.get(box, "fill")) for box in deleted.boxes),
+    )
+    result = _with_covers(result, recorded.scaled(earlier_size, size), size)
+    hidden = [scaled_box(box, earlier_size, size) for box in (*deleted.replaced, *deleted.filled)]
+    for at in matching_areas(hidden, result).values():
+        if result[at].kind is AreaKind.SUGGESTION and result[at].decision is None:
+            result[at] = replace(result[at], decision=Decision(box=result[at].face.box, action=cover))
+    return result
+
+
+def removed_covers(before: Sequence[Area], after: Sequence[Area]) -> tuple[Box, ...]:
+    """Return the boxes that a decision hides in `before`, and that `after`, which has the same order, leaves visible."""
+    hiding = [area.face.box for area in after if area.is_hidden]
+    return tuple(
+        old.face.box
+        for old, new in zip(before, after, strict=False)
+        if old.decision and old.is_hidden and not new.is_hidden
+        if not any(_contains(box, old.face.box) for box in hiding)
+    )
+
+
+def uncovers_nothing(earlier: ResultEntry, later: ResultEntry) -> bool:
+    """Return whether a later version of a result hides all that the earlier one hides."""
+    return (
+        set(earlier.boxes) <= set(later.boxes)
+        and len(earlier.hidden) <= len(later.hidden)
+        and {*later.kept, *later.dropped} <= {*earlier.kept, *earlier.dropped}
+    )
+
+
+def _with_covers(areas: Sequence[Area], decisions: PhotographDecisions, size: Size) -> list[Area]:
+    """Apply those of `decisions` that hide something, except to areas that already have a decision."""
+    faces, boxes = (
+        tuple(item for item in items if item.hides and item.box[0] < size[0] and item.box[1] < size[1])
+        for items in (decisions.faces, decisions.boxes)
+    )
+    decided = decided_areas(areas, PhotographDecisions(faces=faces, boxes=boxes), size)
+    taken = [area.face.box for area in areas if area.kind is AreaKind.BOX]
+    added = (
+        area for area in decided[len(areas) :] if not any(_contains(box, area.face.box) for box in taken)
+    )
+    return [*(old if old.decision else new for old, new in zip(areas, decided, strict=False)), *added]
+
+
+def _contains(outer: Box, inner: Box) -> bool:
+    return outer[0] <= inner[0] and outer[1] <= inner[1] and outer[2] >= inner[2] and outer[3] >= inner[3]

@@ -1,0 +1,41 @@
+"""Describes how an output folder compares with its record, which every run does at its end."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ...errors import ExplainedError
+
+
+class RealFacesError(ExplainedError):
+    """A file in the output folder shows faces that were hidden, or may do so."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VisibleFaces:
+    """The detected faces that a result shows because a person decided so."""
+
+    name: str
+    kept: int
+    dropped: int
+    """The number of detections that were declared to be no face."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderCheck:
+    """The state of a whole output folder, including the results of other runs. Names are relative to the folder."""
+
+    results: int = 0
+    checked: int = 0
+    """The number of results that a person has checked, and that have not changed since."""
+    changed: tuple[str, ...] = ()
+    """The results whose file is not the recorded one."""
+    other_files: tuple[str, ...] = ()
+    """The files that are no results, including hidden ones."""
+    visible: tuple[VisibleFaces, ...] = ()
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the name of each file that differs from the record, with a phrase that says how."""
+        yield from ((name, "was changed after it was anonymised") for name in self.changed)
+        yield from ((name, "is not a result, and was not anonymised") for name in self.other_files)

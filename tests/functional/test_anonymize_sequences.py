@@ -1,0 +1,147 @@
+"""After any sequence of runs and changes to its files, the output folder is what `facechain anonymize` says."""
+
+import json
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.media import anonymization
+from support.output_folder import COVER_TAG, FACES, TAG, photograph, shows, write_decisions, write_photograph
+from support.photographs import DETECTOR, file_of, opened
+
+PHOTO = photograph()
+RESULT = Path("public/a.png")
+KEEP, DROP, FILL = ({"faces": [{"box": FACES[0], "action": action}]} for action in ("keep", "drop", "fill"))
+
+
+@pytest.fixture
+def anonymize(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(anonymization, "open_detector", lambda *_, **__: DETECTOR, raising=False)
+    write_photograph(Path("photos/a.png"), PHOTO)
+    write_photograph(Path("more/b.png"), photograph(1))
+
+    def command(*options, decided=None, name="a.png", source="photos", out="public", user="first", code=0):
+        if decided is not None:
+            options += ("--decisions", str(write_decisions(Path("decisions.json"), name, decided)))
+        assert run(["anonymize", source, "--out", out, "--data-dir", user, *options]) == code
+        printed = capsys.readouterr()
+        return json.loads(printed.out) if "--json" in options else printed.out + printed.err
+
+    return command
+
+
+def sheet():
+    return Path("public/contact-sheet.html").read_text()
+
+
+def test_a_dropped_detection_is_named_in_every_run_and_hidden_in_a_new_folder(anonymize):
+    assert "1 detection dropped" in anonymize(decided=DROP)
+    assert "public/a.png: 1 detection dropped" in anonymize(source="more")
+    assert "1 detection dropped" in sheet()
+    shutil.rmtree("public")
+    assert "hidden again" in anonymize("--no-replace")
+    assert not shows(RESULT, FACES[0], PHOTO)
+
+
+@pytest.mark.parametrize("source", ["photos", "more"])
+def test_an_original_over_its_result_is_an_error(anonymize, source):
+    anonymize(decided={"checked": True})
+    shutil.copy("photos/a.png", RESULT)
+    text = anonymize(source=source, code=3)
+    assert "public/a.png: it was changed" in text
+    assert "already finished" not in text
+    found = anonymize("--json", code=3)
+    assert (found["folder"]["changed"], found["folder"]["checked"]) == (["a.png"], 0)
+    assert (found["images"][0]["faces"], found["images"][0]["changed"], found["without_face"]) == (
+        [],
+        True,
+        [],
+    )
+    first = sheet().split("<h2>")[1]
+    assert (first.startswith("Changed after"), "a.png" in first, "<rect" in first) == (True, True, False)
+
+
+def test_an_original_that_is_exported_over_its_result_with_other_tones_is_an_error(anonymize):
+    Path("photos/c.jpg").write_bytes(file_of(PHOTO, "JPEG", quality=95))
+    anonymize()
+    Path("public/c.jpg").write_bytes(file_of(np.clip(PHOTO, 0, 250) + 5, "JPEG", quality=70))
+    assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)
+
+
+def test_an_edit_that_brings_nothing_back_is_named_but_is_no_error(anonymize):
+    anonymize(decided=COVER_TAG)
+    edited = opened(RESULT.read_bytes())
+    edited.paste(0, (0, 70, 20, 100))
+    edited.save(RESULT)
+    assert "warning: public/a.png was changed" in anonymize()
+
+
+def test_every_other_file_is_named_and_an_original_among_them_is_an_error(anonymize):
+    anonymize()
+    others = [".hidden.png", "clip.mp4"]
+    for name in others:
+        Path("public", name).write_bytes(b"other")
+    text = anonymize(decided={"checked": True})
+    assert all(f"public/{name} is not a result" in text and name in sheet() for name in others)
+    assert anonymize("--json")["folder"]["other_files"] == others
+    shutil.copy("photos/a.png", "public/late.png")
+    assert "public/late.png: it is an original" in anonymize(code=3)
+
+
+def test_checked_counts_the_whole_folder(anonymize):
+    anonymize()
+    text = anonymize(source="more", name="b.png", decided={"checked": True})
+    assert "checked 1 of 2 images" in text
+    assert "Look for missed faces" in text
+
+
+def test_covers_survive_a_move_a_deletion_and_runs_of_other_photographs(anonymize):
+    anonymize(decided=COVER_TAG | FILL)
+    Path("public").rename("moved")
+    assert "warning" not in anonymize(out="moved")
+    Path("moved/a.png").unlink()
+    anonymize(out="moved", source="more")
+    Path("moved").rename("final")
+    (image,) = anonymize("--json", out="final", user="second")["images"]
+    assert ([face["replaced"] for face in image["faces"]], image["boxes"]) == ([False, True], [TAG])
+    assert not shows(Path("final/a.png"), TAG, PHOTO)
+
+
+def test_a_saved_decision_does_not_uncover_what_a_colleague_has_hidden(anonymize):
+    anonymize("--no-replace")
+    anonymize("--no-replace", decided=KEEP)
+    RESULT.unlink()
+    anonymize("--no-replace", user="second")
+    assert "kept" not in anonymize("--no-replace")
+    assert not shows(RESULT, FACES[0], PHOTO)
+
+
+@pytest.mark.parametrize("user", ["first", "second"])
+def test_an_older_file_names_the_covers_that_it_removes_and_no_longer_checks(anonymize, user):
+    older = KEEP | {"checked": True}
+    anonymize(decided=older)
+    anonymize(decided=COVER_TAG | FILL, user=user)
+    for _ in range(2):
+        (image,) = anonymize("--json", decided=older)["images"]
+        assert (image["checked"], str(TAG) in image["warnings"][0]) == (False, True)
+    assert "warning: public/a.png: A decisions file removed" in anonymize()
+    digest = json.loads(Path("public/anonymization.json").read_text())["images"]["a.png"]["sha256"]
+    (image,) = anonymize("--json", decided=older | {"result_sha256": digest})["images"]
+    assert (image["checked"], image["warnings"]) == (True, [])
+
+
+def test_files_for_the_web_are_continued_and_corrected_in_either_size(anonymize):
+    web = ("--max-size", "70", "--format", "JPEG", "--quality", "40")
+    (image,) = anonymize("--json", *web)["images"]
+    result = opened(Path(image["result"]).read_bytes())
+    assert (image["result"], result.format, result.size) == ("public/a.jpg", "JPEG", (70, 50))
+    assert "1 image already finished" in anonymize(*web, user="second")
+    assert "another choice of --max-size" in anonymize(*web[2:])
+    printed = {"faces": [{"box": image["faces"][0]["box"], "action": "keep"}]}
+    for decided, boxes in ((KEEP | COVER_TAG, [[20, 40, 50, 48]]), (printed, [])):
+        (image,) = anonymize("--json", *web, name="a.jpg", decided=decided)["images"]
+        assert (len(image["kept"]), image["kept"][0][2] < 35, image["boxes"]) == (1, True, boxes)

@@ -1,0 +1,118 @@
+"""Random sequences of runs, decisions, deletions, copies and renames show a face only where the report says so."""
+
+import random
+import shutil
+from contextlib import suppress
+
+import pytest
+
+from facechain.media.anonymization import anonymize_files
+from facechain.media.anonymization.review.review_folder import review_folder_for
+from support.output_folder import COVER_TAG, FACES, TAG, photograph, shows, write_decisions, write_photograph
+from support.photographs import DETECTOR
+
+PHOTOS = {"a.png": photograph(0), "b.png": photograph(1)}
+STEPS = 30
+
+
+class Desk:
+    """Two people who work on one output folder, and what they have been told about it."""
+
+    def __init__(self, root, seed):
+        self.root, self.out, self.random = root, root / "out", random.Random(seed)
+        self.allowed = {name: set() for name in PHOTOS}
+        """The faces that the decisions about each result, as it now exists, leave visible."""
+        self.tagged = set()
+        """The results whose tag was covered."""
+        self.copies = []
+        for name, image in PHOTOS.items():
+            write_photograph(root / "photos" / name, image)
+
+    def run(self, name, entry=None):
+        if not (self.out / name).exists():
+            self.allowed[name] = set()
+        report = anonymize_files(
+            self.root / "photos" / name,
+            self.out,
+            DETECTOR,
+            replace=self.random.random() < 0.1,
+            decisions=entry and write_decisions(self.root / "decisions.json", name, entry),
+            review_folder=review_folder_for(self.out, self.root / self.random.choice(("ann", "bob"))),
+        )
+        if entry and report.files:
+            self.allowed[name] = {
+                FACES.index(item["box"]) for item in entry["faces"] if item["action"] != "fill"
+            }
+            if "boxes" in entry:
+                self.tagged.add(name)
+            elif name in self.tagged:
+                assert (str(TAG) in report.files[0].warnings[0], report.files[0].is_checked) == (True, False)
+                self.tagged.remove(name)
+        self.compare(report)
+
+    def compare(self, report):
+        folder, errors = report.folder, {item.source for item in report.failed}
+        told = {item.name: item.kept + item.dropped for item in folder.visible}
+        for file in self.out.glob("*.png"):
+            visible = {
+                at
+                for at, box in enumerate(FACES)
+                if any(shows(file, box, image) for image in PHOTOS.values())
+            }
+            if file.name not in PHOTOS or file.name in folder.other_files:
+                assert file.name in folder.other_files
+            elif file.name in folder.changed:
+                assert visible <= self.allowed[file.name] or str(file) in errors
+            else:
+                assert visible <= self.allowed[file.name]
+                assert len(visible) == told.get(file.name, 0)
+                assert file.name not in self.tagged or not shows(file, TAG, PHOTOS[file.name])
+
+    def decide(self, name):
+        actions = [self.random.choice(("keep", "drop", "fill", None)) for _ in FACES]
+        faces = [{"box": box, "action": action} for box, action in zip(FACES, actions, strict=True) if action]
+        self.run(name, {"faces": faces, "checked": True} | self.random.choice(({}, COVER_TAG)))
+
+    def delete(self, name):
+        (self.out / name).unlink()
+
+    def start_again(self, _name):
+        shutil.rmtree(self.out)
+        self.tagged.clear()
+
+    def copy_original(self, name):
+        shutil.copy(self.root / "photos" / name, self.out / self.random.choice((name, name, "late.png")))
+
+    def keep_a_copy(self, name):
+        self.copies.append((name, (self.out / name).read_bytes()))
+
+    def put_a_copy_back(self, _name):
+        for name, data in self.random.sample(self.copies, min(len(self.copies), 1)):
+            (self.out / name).write_bytes(data)
+
+    def rename_result(self, name):
+        (self.out / name).rename(self.out / self.random.choice((*PHOTOS, "renamed.png")))
+
+    def move_folder(self, _name):
+        self.out = self.out.rename(self.root / ("final" if self.out.name == "out" else "out"))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_detected_face_is_visible_only_where_the_report_says_so(tmp_path, seed):
+    desk = Desk(tmp_path, seed)
+    changes = (
+        desk.delete,
+        desk.delete,
+        desk.copy_original,
+        desk.keep_a_copy,
+        desk.keep_a_copy,
+        desk.put_a_copy_back,
+    )
+    changes += (desk.rename_result, desk.move_folder, desk.start_again)
+    for _ in range(STEPS):
+        name = desk.random.choice(list(PHOTOS))
+        if (desk.out / "anonymization.json").exists() and desk.random.random() < 0.5:
+            with suppress(FileNotFoundError):
+                desk.random.choice(changes)(name)
+        else:
+            desk.random.choice((desk.run, desk.decide))(name)
