@@ -962,14 +962,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "consensus.state_transition": {"Checked": "CheckedStatement"},
     "consensus.upgrade": {"has_second_rules": "has_v2_rules"},
     "consensus.validation": {"Verified": "VerifiedCache"},
+    "gan.anonymizer_training.export": {"require_onnx": "gan.model.portrait_file:require_onnx"},
+    "gan.anonymizer_training.networks": {"LEAK": "gan.model.layers:LEAK"},
     "gan.anonymizer_training.training": {
         "SAMPLES_FILE": "gan.anonymizer_training.train_and_export:SAMPLES_FILE",
         "SAMPLE_FACES": "gan.anonymizer_training.train_and_export:SAMPLE_FACES",
         "UNLABELLED_SHARE": "gan.anonymizer_training.batches:UNLABELLED_SHARE",
     },
     "gan.anonymizer_training.training_data": {
-        "DETECTOR_SIDE": "gan.anonymizer_training.fairface:DETECTOR_SIDE",
-        "DETECTOR_MARGIN": "gan.anonymizer_training.fairface:DETECTOR_MARGIN",
+        "DETECTOR_SIDE": "gan.data.fairface:DETECTOR_SIDE",
+        "DETECTOR_MARGIN": "gan.data.fairface:DETECTOR_MARGIN",
     },
     "gan.anonymizer_training.training_steps": {
         "FITTED_FACES": "gan.anonymizer_training.latent_prior:FITTED_FACES",

@@ -3,6 +3,7 @@
 import dataclasses
 import os
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -17,7 +18,7 @@ from ..common.generator_options import (
     show,
     training_holdout_option,
 )
-from ..common.options import LongNameOption, bundle_options, examples, json_option, path_option
+from ..common.options import LongNameOption, bundle_options, examples, file_option, json_option, path_option
 from ..common.output import say
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
@@ -25,9 +26,10 @@ from ..errors import ExitCode
 from .privacy_report import dp_options, made_private, with_privacy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from ...gan.data.datasets import FaceSet
+    from ...gan.device import Device
     from ...gan.model.config import TrainingConfig
     from ...gan.training.distributed import ProcessGroup
     from ...gan.training.loop import Tick
@@ -55,6 +57,7 @@ PRESETS = (
     "ppsa-paper",
     "r3-attn-32",
     "r3-attn-64",
+    "portraits",
     "tiny",
 )
 FINE_TUNING_PRESETS = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
@@ -89,6 +92,7 @@ class _RecipeOptions:
     epilog=examples(
         "facechain train --data faces.zip --out run",
         "facechain train --data celeba/ --out run --preset ppsa-paper --device cuda",
+        "facechain train --data fairface/ --out run --preset portraits --from portraits",
         "facechain train --data faces.zip --out run --resume",
         "facechain train --data faces.zip --out longer --from run --images 400000",
         "facechain train --data faces.zip --out run --dp-epsilon 10 --dp-unit identity",
@@ -122,8 +126,13 @@ class _RecipeOptions:
     cls=LongNameOption,
     metavar="GENERATOR",
     multiple=True,
-    help="Begin with trained weights: a generator file, a run folder, or 'embedded' for the built-in "
-    "generator. If you give several, their weights are averaged. [default: random weights]",
+    help="Begin with trained weights: a generator file, a run folder, or a built-in generator: portraits, or "
+    "celeba-32, which is also called 'embedded'. If you give several, their weights are averaged. [default: random weights]",
+)
+@file_option(
+    "--detector",
+    exists=True,
+    help="YuNet's file, with which the preset portraits finds the faces. [default: from huggingface.co]",
 )
 @click.option(
     "--evaluate",
@@ -162,6 +171,7 @@ def train(
     checkpoint_images: int,
     resume: bool,
     start: tuple[str, ...],
+    detector: Path | None,
     evaluate: int,
     assignments: tuple[str, ...],
     compiled: bool,
@@ -193,24 +203,46 @@ def train(
     if data is None or out is None:
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
     from ...gan.device import open_device
-    from ...gan.training.train_generator import TrainingRun
 
     with _group(out, device) as group:
         where = open_device(device, bf16=config.bf16, number=group.local_rank)
         faces = load_faces(data, config.generator.resolution, people=config.people, quiet=not group.leads)
-        run = TrainingRun(
-            out,
-            config=config,
-            faces=faces,
-            device=where,
-            holdout_share=holdout_share,
-            resume=resume,
-            group=group,
-            compiled=compiled,
-            start=weights,
-        )
+        make_run = _run_maker(config, out, data, faces, detector, device=where, group=group, resume=resume)
+        run = make_run(holdout_share=holdout_share, compiled=compiled, start=weights)
         finished = _finish(run, faces, checkpoint_images, evaluate, as_json=as_json)
     return exit_code_of(finished=finished, quiet=not group.leads)
+
+
+def _run_maker(
+    config: "TrainingConfig",
+    out: Path,
+    data: Path,
+    faces: "FaceSet",
+    detector: Path | None,
+    *,
+    device: "Device",
+    group: "ProcessGroup",
+    resume: bool,
+) -> "Callable[..., TrainingRun]":
+    """Return the constructor of the run that `config` needs. A portrait generator's faces are labelled first."""
+    from ...gan.model.checkpoints import state_to_resume
+    from ...gan.model.config import Family
+    from ...gan.training.train_generator import TrainingRun
+
+    options = {"config": config, "faces": faces, "device": device, "group": group, "resume": resume}
+    if config.generator.family is not Family.PORTRAIT:
+        return partial(TrainingRun, out, **options)  # type: ignore[arg-type]
+    from ...gan.portrait_training.run import PortraitRun, open_labels
+    from ...media.anonymization import open_detector
+
+    state_to_resume(out, resume=resume)  # a wrong --out is reported before minutes of labelling
+    with progress_bar(None, "label", quiet=not group.leads) as advance:
+        labels = open_labels(
+            out, data, faces, lambda: open_detector(detector).network, device=device, on_images=advance
+        )
+    if group.leads:
+        say(f"{faces.source}: {len(labels.names):,} good photographs were chosen")
+    return partial(PortraitRun, out, labels=labels, **options)  # type: ignore[arg-type]
 
 
 @contextmanager
@@ -300,6 +332,7 @@ def _print_plan(config: "TrainingConfig") -> None:
 
 def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     """Describe the run on stderr before it starts, and return the warnings that were printed."""
+    from ...gan.model.config import Family
     from ...gan.model.networks import parameter_count
     from ...gan.model.presets import deviations
     from ...gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
@@ -323,7 +356,11 @@ def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
         )
     for line in later_steps(run, faces):
         say(line)
-    warnings = (*data_warnings(faces, run.config.privacy.unit), *run.people_warnings())
+    checks_framing = run.config.generator.family is not Family.PORTRAIT
+    warnings = (
+        *data_warnings(faces, run.config.privacy.unit, checks_framing=checks_framing),
+        *run.people_warnings(),
+    )
     for warning in warnings:
         say(f"warning: {warning}")
     return warnings

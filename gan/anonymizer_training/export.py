@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import io
 import json
 import warnings
@@ -17,19 +16,11 @@ from ...media.anonymization.crop_geometry_and_attributes import VALUES
 from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
 from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.atomic_write import write_file
-from ...media.system.install_hints import install_hint
-from ..errors import MissingPackageError
 from .assemble_generator import FaceSampler
 from .networks import Probe
 
 OPSET: Final = 13
 """The ONNX operator set of the exported networks. Every supported version of ONNX Runtime reads it."""
-
-
-def require_onnx() -> None:
-    """Raise `MissingPackageError` if onnx, which saves the networks, is missing. Call this before hours of training."""
-    if importlib.util.find_spec("onnx") is None:
-        raise MissingPackageError("the package onnx is not installed", hint=install_hint("onnx"))
 
 
 def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:

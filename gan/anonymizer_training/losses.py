@@ -16,6 +16,7 @@ from torch.nn import functional
 from ...media.anonymization.background_fill import DEPTH, FADE, SKIN_OFFSET
 from ...media.anonymization.crop_geometry_and_attributes import BINARY, Floats, scaled
 from ..model.face_embedding import SIDE, FaceEmbedding
+from ..model.losses import feature_distances
 from .networks import OUTSIDE
 
 _Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
@@ -48,12 +49,6 @@ def estimate_errors(estimates: Tensor, values: Floats) -> Tensor:
         estimates[:, BINARY], torch.from_numpy(filled[:, BINARY]), reduction="none"
     )
     return errors * known
-
-
-def feature_distances(fake: list[Tensor], real: list[Tensor]) -> Tensor:
-    """Return the relative distance between the feature maps of each layer."""
-    pairs = zip(fake, (layer.detach() for layer in real), strict=True)
-    return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs])
 
 
 def with_edges(error: Tensor) -> Tensor:

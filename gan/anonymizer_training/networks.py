@@ -24,7 +24,7 @@ from torch.nn import functional
 from ...media.anonymization.background_fill import FADE
 from ...media.anonymization.crop_geometry_and_attributes import CONTEXT, DETAIL, FACE, PADDED_MASK, VALUES
 from ...media.anonymization.model_v2 import CODE
-from ..model.perceptual_discriminator import FrozenFeatures
+from ..model.layers import activated, halvings, same_size, zeroed
 
 CONDITIONS: Final = len(VALUES) + 1
 """The number of inputs that describe the face to paint.
@@ -33,7 +33,6 @@ There is one for each scaled face attribute, such as pose or age. One more gives
 from -1 to 1.
 """
 STYLE: Final = 256
-LEAK: Final = 0.2
 PAINT_WIDTHS: Final = (160, 96, 48)
 """The number of channels in the face-painting network at its resolutions 6 x 5, 12 x 10 and 24 x 20."""
 _CELLS: Final = 6 * 5
@@ -62,31 +61,6 @@ def with_margin(faces: Tensor, scale: float = 1) -> Tensor:
         zeros = (0 * faces.narrow(axis, 0, round(scale * length)) for length in (before, 16 - before))
         faces = torch.cat([next(zeros), faces, next(zeros)], axis)
     return faces
-
-
-def _activated(layer: nn.Conv2d | nn.Linear) -> nn.Sequential:
-    nn.init.kaiming_normal_(layer.weight, a=LEAK)
-    return nn.Sequential(layer, nn.LeakyReLU(LEAK, inplace=True))
-
-
-def _zeroed(layer: nn.Conv2d) -> nn.Conv2d:
-    """Return the layer with all its parameters set to 0, so that it adds nothing until it is trained."""
-    for parameter in layer.parameters():
-        nn.init.zeros_(parameter)
-    return layer
-
-
-def _same(before: int, after: int) -> nn.Sequential:
-    return _activated(nn.Conv2d(before, after, 3, 1, 1))
-
-
-def _halvings(*widths: int) -> list[nn.Module]:
-    """Return convolution layers that each halve the resolution. `widths` are the successive channel counts.
-
-    The kernels are 4 x 4, which covers every pixel equally often. 3 x 3 would leave a checkerboard pattern in
-    the gradients.
-    """
-    return [_activated(nn.Conv2d(a, b, 4, 2, 1)) for a, b in pairwise(widths)]
 
 
 def _resized(images: Tensor, factor: float) -> Tensor:
@@ -143,7 +117,7 @@ class _Level(nn.Module):
         self.narrow = nn.Conv2d(before, width, 1)
         self.position = nn.Parameter(torch.zeros(1, width, 6 * scale, 5 * scale))
         self.gain, self.shift = nn.Linear(STYLE, width), nn.Linear(STYLE, width)
-        self.first, self.second = _same(width, width), _same(width, width)
+        self.first, self.second = same_size(width, width), same_size(width, width)
 
     def forward(self, state: Tensor, style: Tensor) -> Tensor:
         state = self.narrow(state)
@@ -160,8 +134,8 @@ class _Block(nn.Module):
     def __init__(self, width: int, hidden: int, style: int, size: tuple[int, int]) -> None:
         super().__init__()
         self.position = nn.Parameter(torch.zeros(1, width, *size))
-        self.first, self.gain = _same(width, hidden), nn.Linear(style, hidden)
-        self.second = _zeroed(nn.Conv2d(hidden, width, 3, 1, 1))
+        self.first, self.gain = same_size(width, hidden), nn.Linear(style, hidden)
+        self.second = zeroed(nn.Conv2d(hidden, width, 3, 1, 1))
 
     def forward(self, state: Tensor, style: Tensor) -> Tensor:
         state, gain = state + self.position, self.gain(style).reshape(-1, self.gain.out_features, 1, 1)
@@ -179,7 +153,7 @@ class Painter(nn.Module):
     def __init__(self) -> None:
         super().__init__()
         self.style = nn.Sequential(
-            _activated(nn.Linear(CONDITIONS + CODE, STYLE)), _activated(nn.Linear(STYLE, STYLE))
+            activated(nn.Linear(CONDITIONS + CODE, STYLE)), activated(nn.Linear(STYLE, STYLE))
         )
         self.start = nn.Linear(STYLE, 64 * _CELLS)
         self.levels = nn.ModuleList(map(_Level, (64, *PAINT_WIDTHS), PAINT_WIDTHS, (1, 2, 4)))
@@ -211,18 +185,18 @@ class _RimNetwork(nn.Module):
         super().__init__()
         self.register_buffer("mask", torch.from_numpy(PADDED_MASK[CONTEXT]).float(), persistent=False)
         self.register_buffer("rim", (OUTSIDE / 2.5).clamp(max=1)[None, None], persistent=False)
-        self.down = nn.ModuleList(_halvings(7, 40, 64, 96))
+        self.down = nn.ModuleList(halvings(7, 40, 64, 96))
         self.up = nn.ModuleList(
-            nn.Sequential(_same(a, a), nn.Conv2d(a, b, 1)) for a, b in pairwise((96, 64, 40))
+            nn.Sequential(same_size(a, a), nn.Conv2d(a, b, 1)) for a, b in pairwise((96, 64, 40))
         )
-        self.painted = _zeroed(nn.Conv2d(PAINT_WIDTHS[-1], 40, 1))
+        self.painted = zeroed(nn.Conv2d(PAINT_WIDTHS[-1], 40, 1))
         self.summary = nn.Sequential(
-            nn.Conv2d(96, 16, 1), nn.Flatten(), _activated(nn.Linear(16 * 8 * 7, 128))
+            nn.Conv2d(96, 16, 1), nn.Flatten(), activated(nn.Linear(16 * 8 * 7, 128))
         )
         self.blocks = nn.ModuleList(
             [_Block(96, 160, 128, (8, 7)), _Block(64, 80, 128, (16, 14)), _Block(40, 48, 128, (24, 20))]
         )
-        self.finish = nn.Sequential(_same(40, 48), _zeroed(nn.Conv2d(48, 4 * 4 + PAINT_WIDTHS[-1], 1)))
+        self.finish = nn.Sequential(same_size(40, 48), zeroed(nn.Conv2d(48, 4 * 4 + PAINT_WIDTHS[-1], 1)))
 
     def forward(self, context: Tensor, change: Tensor, features: Tensor) -> tuple[Tensor, Tensor]:
         """Adjust a painted face so that its edge fits the surrounding image `context`.
@@ -258,11 +232,11 @@ class Enlarger(nn.Module):
         self.register_buffer("fade", torch.from_numpy(FADE)[None, None], persistent=False)
         self.rim = _RimNetwork()
         self.halved = nn.Conv2d(3, PAINT_WIDTHS[-1], 4, 2, 1)
-        self.coarse = nn.Sequential(_same(PAINT_WIDTHS[-1], 48), _same(48, 48), nn.Conv2d(48, 32, 1))
+        self.coarse = nn.Sequential(same_size(PAINT_WIDTHS[-1], 48), same_size(48, 48), nn.Conv2d(48, 32, 1))
         self.colours = nn.Conv2d(3, 32, 3, 1, 1)
         self.position = nn.Parameter(0.3 * torch.randn(1, 32, 48, 40))
-        self.fine = nn.Sequential(_same(32, 32), _same(32, 32))
-        self.finish = _zeroed(nn.Conv2d(32, 3 * DETAIL**2, 3, 1, 1))
+        self.fine = nn.Sequential(same_size(32, 32), same_size(32, 32))
+        self.finish = zeroed(nn.Conv2d(32, 3 * DETAIL**2, 3, 1, 1))
 
     def joined(
         self, context: Tensor, colours: Tensor, opacity: Tensor, features: Tensor
@@ -291,9 +265,9 @@ class Encoder(nn.Module):
 
     def __init__(self) -> None:
         super().__init__()
-        self.body = nn.Sequential(*_halvings(3, 32, 64, 96), _same(96, 64), nn.Flatten())
+        self.body = nn.Sequential(*halvings(3, 32, 64, 96), same_size(96, 64), nn.Flatten())
         self.head = nn.Sequential(
-            _activated(nn.Linear(64 * _CELLS + CONDITIONS, 384)), nn.Linear(384, 2 * CODE)
+            activated(nn.Linear(64 * _CELLS + CONDITIONS, 384)), nn.Linear(384, 2 * CODE)
         )
 
     def forward(self, faces: Tensor, conditions: Tensor) -> tuple[Tensor, Tensor]:
@@ -311,11 +285,11 @@ class Critic(nn.Module):
 
     def __init__(self) -> None:
         super().__init__()
-        first = nn.Sequential(nn.PixelUnshuffle(DETAIL), _activated(nn.Conv2d(3 * DETAIL**2, 32, 2, 1, 1)))
-        self.body = nn.ModuleList([first, *_halvings(32, 48, 80, 112)])
+        first = nn.Sequential(nn.PixelUnshuffle(DETAIL), activated(nn.Conv2d(3 * DETAIL**2, 32, 2, 1, 1)))
+        self.body = nn.ModuleList([first, *halvings(32, 48, 80, 112)])
         self.heads = nn.ModuleList(nn.Conv2d(width, 1, 1) for width in (48, 80, 112))
         self.whole = nn.Sequential(
-            nn.Flatten(), _activated(nn.Linear(112 * _CELLS, 96)), nn.Linear(96, 1 + CONDITIONS)
+            nn.Flatten(), activated(nn.Linear(112 * _CELLS, 96)), nn.Linear(96, 1 + CONDITIONS)
         )
 
     def forward(self, faces: Tensor, conditions: Tensor) -> tuple[list[Tensor], list[Tensor]]:
@@ -330,36 +304,3 @@ class Critic(nn.Module):
         scores = [head(features) for head, features in zip(self.heads, outputs[2:], strict=True)]
         whole = self.whole(outputs[-1])
         return [*scores, 0.3 * whole[:, 0] + 0.1 * (whole[:, 1:] * conditions).sum(dim=1)], outputs[1:]
-
-
-class FeatureCritic(nn.Module):
-    """A second GAN discriminator, which scores a face with its surroundings by features of a frozen ImageNet network.
-
-    It finds flaws in far fewer steps than a discriminator on pixels does (Sauer et al. 2021).
-
-    Raises:
-        MissingPackageError: the ImageNet network is not installed.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        # In a tuple, the frozen network stays out of the parameters and the checkpoints.
-        self._frozen = (FrozenFeatures(128).eval().to(memory_format=torch.channels_last),)
-        # The network's own padding step copies every feature map. Padding within each convolution is faster,
-        # and only shifts the feature maps, for real and painted faces alike.
-        for layer in self._frozen[0].modules():
-            if isinstance(layer, nn.Conv2d):
-                layer.static_padding, layer.padding = nn.Identity(), (layer.kernel_size[0] // 2,) * 2
-        self.heads = nn.ModuleList(
-            nn.Sequential(
-                _activated(nn.Conv2d(channels, 64, 1)),
-                *([_same(64, 64)] if stage else _halvings(64, 32)),
-                nn.Conv2d(64 if stage else 32, 1, 1),
-            )
-            for stage, channels in enumerate(self._frozen[0].channels)
-        )
-
-    def forward(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
-        """Return the realism scores and the feature maps at each depth of the network. `images` are in about [-1, 1]."""
-        features = self._frozen[0](images)
-        return [head(stage) for head, stage in zip(self.heads, features, strict=True)], features

@@ -16,13 +16,14 @@ import numpy as np
 from ...media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
 from ...media.anonymization.painter import FacePainter
 from ...media.files.atomic_write import write_file
+from ..data.fairface import Network
 from ..faces.contact_sheets import sample_grid
 from ..malloc_tuning import keep_large_blocks
 from ..model.checkpoints import state_to_resume
+from ..model.portrait_file import require_onnx
 from ..training.run_lock import lock_run_folder
 from .assemble_generator import FaceSampler
-from .export import export_networks, require_onnx
-from .fairface import Network
+from .export import export_networks
 from .training import Plan, Progress, Training
 from .training_data import Examples, open_training_data
 

@@ -41,12 +41,12 @@ from ...media.anonymization.skin_tone import measure_tone
 from ..data.aligned_crops import open_aligned_crops
 from ..data.csv_tables import CsvRow, read_table
 from ..data.datasets import LABELS_NAME, FaceSet, Pixels, split_by_identity
+from ..data.fairface import LabelledImage, Network, digest_of, fills_image, find_landmarks, read_fairface
 from ..data.identities import OTHER_LABELS
 from ..data.ingest_statistics import IngestStatistics
 from ..data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
 from ..data.list_files import list_files
 from ..errors import DatasetError
-from .fairface import LabelledImage, Network, digest_of, fills_image, find_landmarks, read_fairface
 from .smile_and_glasses_labels import CHUNK, spread_labels
 
 HOLDOUT_SHARE: Final = 1 / 8

@@ -32,6 +32,9 @@ from ...media.anonymization.crop_geometry_and_attributes import (
 )
 from ..model.ema import AveragedModel
 from ..model.face_embedding import FaceEmbedding
+from ..model.losses import feature_distances, fooling_loss, judging_loss, weighted_sum
+from ..model.perceptual_discriminator import FeatureCritic
+from ..training.muon_optimizer import GAN_MOMENTUM, MuonAndAdam
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
 from .latent_prior import random_codes
 from .losses import (
@@ -41,18 +44,15 @@ from .losses import (
     SEAM,
     as_seen,
     estimate_errors,
-    feature_distances,
     grid_pattern,
     identity_distance,
     information,
     with_edges,
 )
-from .muon_optimizer import Muon, is_hidden_kernel
 from .networks import (
     Critic,
     Encoder,
     Enlarger,
-    FeatureCritic,
     Painter,
     Probe,
     face_box,
@@ -77,8 +77,6 @@ CUT_OFF_SHARE: Final = 0.4
 """Share of the last stage's faces that are painted with no surroundings beyond the edge of their photograph."""
 RIM_STEPS: Final = 2000
 """The last stage of training begins with up to this many cheap steps, which train only the edge of the face."""
-GAN_MOMENTUM: Final = 0.7
-"""Momentum of the optimizers in the last training stage. With more, generator and discriminator oscillate."""
 CODE_NATS: Final = 55.0
 """Target for how much information a face's latent vector carries: its KL divergence from the prior, in nats.
 
@@ -102,49 +100,12 @@ LAYER_WEIGHTS: Final = (0.5, 0.5, 0.5, 0.5, 1.0, 1.5, 2.0, 1.5)
 _DETAILED_FADE: Final = torch.from_numpy(DETAILED_FADE)
 
 
-class _Optimizers:
-    """Two optimizers that together train the given networks.
+def _rate_share(progress: float) -> float:
+    """Return the factor for the learning rates after the fraction `progress` of a training stage.
 
-    The Muon optimizer (see `muon_optimizer`) updates the convolution kernels of the hidden layers. Adam
-    updates all other parameters.
+    The rates rise over the first 2% of the stage, and fall to a twentieth over the last 60%.
     """
-
-    def __init__(
-        self, *networks: nn.Module, muon: float, adam: float, decay: float = 0.02, momentum: float = 0.9
-    ) -> None:
-        self.parameters = [
-            item
-            for network in networks
-            for item in network.to(memory_format=torch.channels_last).parameters()
-        ]
-        others = [item for item in self.parameters if not is_hidden_kernel(item)]
-        self._rates: dict[torch.optim.Optimizer, float] = {
-            Muon(filter(is_hidden_kernel, self.parameters), decay=decay, momentum=momentum): muon,
-            torch.optim.AdamW(others, betas=(momentum, 0.99), weight_decay=decay, fused=True): adam,
-        }
-
-    def parts(self, name: str) -> Parts:
-        return dict(zip((f"{name}_muon", f"{name}_adam"), self._rates, strict=True))
-
-    def backward(self, loss: Tensor, *, retain_graph: bool = False) -> None:
-        torch.autograd.backward(loss, inputs=self.parameters, retain_graph=retain_graph)
-        nn.utils.clip_grad_norm_(self.parameters, 5.0, foreach=True)
-
-    def step(self, progress: float) -> None:
-        """Update the networks with the gradients that `backward` computed.
-
-        `progress` is the completed fraction of the training stage. The learning rates rise over the first 2%
-        of the stage, and fall to a twentieth over the last 60%.
-        """
-        share = min(0.05 + 50 * progress, 1, 0.05 + (1 - progress) / 0.63)
-        for optimizer, rate in self._rates.items():
-            optimizer.param_groups[0]["lr"] = rate * share
-            optimizer.step()
-            optimizer.zero_grad()
-
-
-def _weighted(losses: dict[str, Tensor], weights: dict[str, float]) -> Tensor:
-    return torch.stack([weights[name] * loss for name, loss in losses.items()]).sum()
+    return min(0.05 + 50 * progress, 1, 0.05 + (1 - progress) / 0.63)
 
 
 def _figures(losses: dict[str, Tensor]) -> dict[str, float]:
@@ -166,7 +127,7 @@ class ProbeTrainer:
 
     def __init__(self) -> None:
         self.probe = Probe()
-        self._optimizers = _Optimizers(self.probe, muon=0.02, adam=3e-3, decay=0.08)
+        self._optimizers = MuonAndAdam(self.probe, muon=0.02, adam=3e-3, decay=0.08)
         self.parts: Parts = {"probe": self.probe, **self._optimizers.parts("probe")}
 
     def step(
@@ -175,7 +136,7 @@ class ProbeTrainer:
         faces, values = draw_for_probe(examples, chances, PROBE_BATCH, rng, blind=PROBE_BLIND)
         loss = (estimate_errors(self.probe(faces), values) @ _ESTIMATE_WEIGHTS).mean()
         self._optimizers.backward(loss)
-        self._optimizers.step(done / steps)
+        self._optimizers.step(_rate_share(done / steps))
         return {"probe": loss.item()}
 
 
@@ -189,7 +150,7 @@ class PainterTrainer:
     def __init__(self, probe: Probe) -> None:
         self._probe = probe
         self.painter, self.encoder = Painter(), Encoder()
-        self._optimizers = _Optimizers(self.painter, self.encoder, muon=0.008, adam=8e-4)
+        self._optimizers = MuonAndAdam(self.painter, self.encoder, muon=0.008, adam=8e-4)
         self.parts: Parts = {
             "painter": self.painter,
             "encoder": self.encoder,
@@ -220,8 +181,8 @@ class PainterTrainer:
             "code": functional.smooth_l1_loss(nats, torch.tensor(CODE_NATS), beta=20) * 40,
             "rim": (opacity * RIM).mean(),
         }
-        self._optimizers.backward(_weighted(losses, PAINTER_WEIGHTS))
-        self._optimizers.step(done / steps)
+        self._optimizers.backward(weighted_sum(losses, PAINTER_WEIGHTS))
+        self._optimizers.step(_rate_share(done / steps))
         return _figures(losses | {"code": nats})
 
 
@@ -236,11 +197,11 @@ class EnlargerTrainer:
         self._generator = nn.ModuleList([painting.painter, self._enlarger])
         self._critics = nn.ModuleList([Critic(), *([FeatureCritic()] if perceptual else [])])
         self._recognizer = FaceEmbedding() if perceptual else None
-        self._generator_optimizers = _Optimizers(
+        self._generator_optimizers = MuonAndAdam(
             self._generator, painting.encoder, muon=0.004, adam=3e-4, momentum=GAN_MOMENTUM
         )
-        self._critic_optimizers = _Optimizers(self._critics, muon=0.005, adam=6e-4, momentum=GAN_MOMENTUM)
-        self._rim_optimizers = _Optimizers(self._enlarger.rim, muon=0.01, adam=2e-3)
+        self._critic_optimizers = MuonAndAdam(self._critics, muon=0.005, adam=6e-4, momentum=GAN_MOMENTUM)
+        self._rim_optimizers = MuonAndAdam(self._enlarger.rim, muon=0.01, adam=2e-3)
         self._average = AveragedModel(self._generator, half_life_images=3000, ramp=0.05)
         self.parts: Parts = {
             "enlarger": self._enlarger,
@@ -272,7 +233,7 @@ class EnlargerTrainer:
         error = joined - batch.blended(colours, opacity).lerp(batch.real, SEAM)
         loss = with_edges(error)
         self._rim_optimizers.backward(loss)
-        self._rim_optimizers.step(progress)
+        self._rim_optimizers.step(_rate_share(progress))
         return {"rim": loss.item(), "seam": ((joined - batch.real) * SEAM).abs().mean().item()}
 
     def _paint(self, batch: FaceBatch, rng: np.random.Generator) -> tuple[Tensor, Tensor, Tensor]:
@@ -326,7 +287,7 @@ class EnlargerTrainer:
         losses = {
             "pixels": (error[:REBUILT] * FOCUS).mean(),
             "features": distances @ torch.tensor(LAYER_WEIGHTS[: len(distances)]),
-            "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).sum(),
+            "critic": fooling_loss(margins),
             "code": nats,
             "small": with_edges(((small - batch.real) * batch.counted)[:REBUILT]),
             "seam": (error[REBUILT:] * SEAM).mean(),
@@ -336,11 +297,9 @@ class EnlargerTrainer:
         if self._recognizer is not None:
             rebuilt, original = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))
             losses["identity"] = identity_distance(self._recognizer, rebuilt, original, shift)
-        self._generator_optimizers.backward(_weighted(losses, ENLARGER_WEIGHTS), retain_graph=True)
-        # The second term keeps the critic's scores, and with them its gradients, from growing without bound.
-        fooled = [(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]
-        self._critic_optimizers.backward(torch.stack(fooled).sum())
-        self._generator_optimizers.step(done / steps)
-        self._critic_optimizers.step(done / steps)
+        self._generator_optimizers.backward(weighted_sum(losses, ENLARGER_WEIGHTS), retain_graph=True)
+        self._critic_optimizers.backward(judging_loss(margins))
+        self._generator_optimizers.step(_rate_share(done / steps))
+        self._critic_optimizers.step(_rate_share(done / steps))
         self._average.update(self._generator, images_seen=(done + 1) * ENLARGER_BATCH, batch=ENLARGER_BATCH)
         return _figures(losses)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from ..data.identities import PeopleRule
 from ..errors import ConfigError, check_range
 from .json_fields import parse_fields
+from .portrait_code import DIMENSION, SIDE
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -43,6 +44,8 @@ class Family(StrEnum):
     RESIDUAL = "residual"
     PERCEPTUAL = "perceptual"
     """A discriminator that works on the features of a pretrained network. See `perceptual_discriminator`."""
+    PORTRAIT = "portrait"
+    """A generator that takes a person, a scene and attributes, with its discriminator. See `portrait_networks`."""
 
 
 class Norm(StrEnum):
@@ -97,13 +100,13 @@ class GeneratorConfig:
 
     def __post_init__(self) -> None:
         if self.family is Family.PERCEPTUAL:
-            raise ConfigError(f"generator.family must be dcgan or residual, not {self.family}")
+            raise ConfigError(f"generator.family must be dcgan, residual or portrait, not {self.family}")
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
-        if (self.family is Family.RESIDUAL) != (self.norm is Norm.NONE):
+        if (self.family is Family.DCGAN) == (self.norm is Norm.NONE):
             raise ConfigError(
                 f"generator.norm={self.norm} does not fit the family {self.family}",
-                hint="use none for residual, and batch or group for dcgan",
+                hint="use none for residual and portrait, and batch or group for dcgan",
             )
 
 
@@ -296,6 +299,7 @@ class TrainingConfig:
     def __post_init__(self) -> None:
         self._check_start()
         self._check_matching()
+        self._check_portraits()
         check_batch(self.batch, self.total_images, least=1)
         check_range("shift", self.shift, 0, self.generator.resolution // 2)
         if self.discriminator.family is Family.PERCEPTUAL and (
@@ -328,6 +332,27 @@ class TrainingConfig:
             raise ConfigError(
                 "this preset cannot be private: its moments come from real faces without noise",
                 hint="use --preset ppsa-adapt",
+            )
+
+    def _check_portraits(self) -> None:
+        families = {self.generator.family, self.discriminator.family}
+        if Family.PORTRAIT not in families:
+            return
+        if self.privacy.active:
+            raise ConfigError(
+                "a portrait generator cannot be trained with differential privacy: it learns to redraw each face",
+                hint="use --preset ppsa-adapt",
+            )
+        if (
+            len(families) > 1
+            or (self.generator.resolution, self.generator.latent_dimension) != (SIDE, DIMENSION)
+            or min(self.generator.attention, default=SIDE) <= BASE_RESOLUTION
+            or self.loss != LossConfig(kind=LossKind.RPGAN)
+            or self.matching_side
+        ):
+            raise ConfigError(
+                "the portrait family has a fixed resolution, input and loss, and no attention at 4x4",
+                hint="use --preset portraits, and change only its widths, optimizer and lengths",
             )
 
     def _check_start(self) -> None:

@@ -1,6 +1,8 @@
-"""The self-attention layer and the weight initialisation that all GAN architectures here share."""
+"""The self-attention layer, the weight initialisation and the small building blocks that the networks share."""
 
 from __future__ import annotations
+
+from itertools import pairwise
 
 import torch
 from torch import Tensor, nn
@@ -10,6 +12,7 @@ from .config import Init
 RGB = 3
 ATTENTION_REDUCTION = 8
 DCGAN_STD = 0.02
+LEAK = 0.2
 
 
 class SelfAttention(nn.Module):
@@ -52,3 +55,30 @@ def initialize(root: nn.Module, kind: Init, *, leak: float) -> None:
             nn.init.kaiming_normal_(module.weight, a=leak, nonlinearity="leaky_relu")
         if module.bias is not None:
             nn.init.zeros_(module.bias)
+
+
+def activated(layer: nn.Conv2d | nn.Linear) -> nn.Sequential:
+    """Return the layer, initialised for a leaky ReLU and followed by one."""
+    nn.init.kaiming_normal_(layer.weight, a=LEAK)
+    return nn.Sequential(layer, nn.LeakyReLU(LEAK, inplace=True))
+
+
+def zeroed(layer: nn.Conv2d) -> nn.Conv2d:
+    """Return the layer with all its parameters set to 0, so that it adds nothing until it is trained."""
+    for parameter in layer.parameters():
+        nn.init.zeros_(parameter)
+    return layer
+
+
+def same_size(before: int, after: int) -> nn.Sequential:
+    """Return an activated 3 x 3 convolution that keeps the resolution."""
+    return activated(nn.Conv2d(before, after, 3, 1, 1))
+
+
+def halvings(*widths: int) -> list[nn.Module]:
+    """Return convolution layers that each halve the resolution. `widths` are the successive channel counts.
+
+    The kernels are 4 x 4, which covers every pixel equally often. 3 x 3 would leave a checkerboard pattern in
+    the gradients.
+    """
+    return [activated(nn.Conv2d(a, b, 4, 2, 1)) for a, b in pairwise(widths)]

@@ -6,7 +6,7 @@ differentiate the discriminator twice, and therefore run it uncompiled and in fl
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 
 import torch
 from torch import Tensor
@@ -69,3 +69,26 @@ def gradient_penalty(score: Scorer, images: Tensor) -> Tensor:
     points = images.detach().requires_grad_()
     (gradient,) = torch.autograd.grad(score(points).sum(), points, create_graph=True)
     return gradient.square().sum(dim=(1, 2, 3)).mean()
+
+
+def feature_distances(fake: list[Tensor], real: list[Tensor]) -> Tensor:
+    """Return the relative distance between the feature maps of each layer."""
+    pairs = zip(fake, (layer.detach() for layer in real), strict=True)
+    return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs])
+
+
+def fooling_loss(margins: Sequence[Tensor]) -> Tensor:
+    """Return the generator's relativistic loss. Each of `margins` is one head's real scores minus its fake ones."""
+    return torch.stack([functional.softplus(margin).mean() for margin in margins]).sum()
+
+
+def judging_loss(margins: Sequence[Tensor]) -> Tensor:
+    """Return the discriminator's side of `fooling_loss`.
+
+    Its second term keeps the scores, and with them the gradients, from growing without bound.
+    """
+    return torch.stack([(functional.softplus(-margin) + 0.02 * margin**2).mean() for margin in margins]).sum()
+
+
+def weighted_sum(losses: Mapping[str, Tensor], weights: Mapping[str, float]) -> Tensor:
+    return torch.stack([weights[name] * loss for name, loss in losses.items()]).sum()

@@ -15,6 +15,7 @@ from torch.nn import functional
 from .config import BASE_RESOLUTION, DiscriminatorConfig, Family, GeneratorConfig, Norm
 from .layers import RGB, SelfAttention, initialize
 from .perceptual_discriminator import PerceptualDiscriminator
+from .portrait_networks import PortraitDiscriminator, PortraitGenerator
 from .residual import ResidualDiscriminator, ResidualGenerator
 
 KERNEL = 4
@@ -79,15 +80,19 @@ class Discriminator(nn.Module):
         return cast("Tensor", self.score(self.features(images))).float().flatten()
 
 
-def make_generator(config: GeneratorConfig) -> Generator | ResidualGenerator:
+def make_generator(config: GeneratorConfig) -> Generator | ResidualGenerator | PortraitGenerator:
     """Build an untrained generator of the family that `config` names."""
+    if config.family is Family.PORTRAIT:
+        return PortraitGenerator(config)
     return ResidualGenerator(config) if config.family is Family.RESIDUAL else Generator(config)
 
 
 def make_discriminator(
     config: DiscriminatorConfig,
-) -> Discriminator | ResidualDiscriminator | PerceptualDiscriminator:
+) -> Discriminator | ResidualDiscriminator | PerceptualDiscriminator | PortraitDiscriminator:
     """Build an untrained discriminator of the family that `config` names."""
+    if config.family is Family.PORTRAIT:
+        return PortraitDiscriminator(config)
     if config.family is Family.PERCEPTUAL:
         return PerceptualDiscriminator(config)
     return ResidualDiscriminator(config) if config.family is Family.RESIDUAL else Discriminator(config)

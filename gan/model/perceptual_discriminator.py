@@ -14,7 +14,7 @@ from torch.nn.utils.parametrizations import spectral_norm
 
 from .config import BASE_RESOLUTION, DiscriminatorConfig
 from .efficientnet import DEPTHWISE, PROJECT, fuse_block, fused, normalized, open_efficientnet
-from .layers import RGB, initialize
+from .layers import RGB, activated, halvings, initialize, same_size
 
 ENLARGED = 2
 """Factor by which images are upscaled for EfficientNet, whose first layer halves their side again."""
@@ -34,7 +34,7 @@ class PerceptualDiscriminator(nn.Module):
         super().__init__()
         self.config = config
         self.sight = FrozenFeatures(config.resolution * ENLARGED)
-        sides = [config.resolution * ENLARGED >> halvings for halvings in range(2, 2 + len(DEVIATIONS))]
+        sides = [config.resolution * ENLARGED >> level for level in range(2, 2 + len(DEVIATIONS))]
         heads = [_feature_head(*shape, config) for shape in zip(self.sight.channels, sides, strict=True)]
         self.heads = nn.ModuleList([*heads, _pixel_head(config)])
 
@@ -88,6 +88,39 @@ class FrozenFeatures(nn.Module):
             passed = stage(passed)
             features.append(passed / deviation)
         return features
+
+
+class FeatureCritic(nn.Module):
+    """A GAN discriminator that scores each part of an image of about 128 pixels by the features of a frozen network.
+
+    It finds flaws in far fewer steps than a discriminator on pixels does (Sauer et al. 2021).
+
+    Raises:
+        MissingPackageError: the ImageNet network is not installed.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        # In a tuple, the frozen network stays out of the parameters and the checkpoints.
+        self._frozen = (FrozenFeatures(128).eval().to(memory_format=torch.channels_last),)
+        # The network's own padding step copies every feature map. Padding within each convolution is faster,
+        # and only shifts the feature maps, for real and painted faces alike.
+        for layer in self._frozen[0].modules():
+            if isinstance(layer, nn.Conv2d):
+                layer.static_padding, layer.padding = nn.Identity(), (layer.kernel_size[0] // 2,) * 2
+        self.heads = nn.ModuleList(
+            nn.Sequential(
+                activated(nn.Conv2d(channels, 64, 1)),
+                *([same_size(64, 64)] if stage else halvings(64, 32)),
+                nn.Conv2d(64 if stage else 32, 1, 1),
+            )
+            for stage, channels in enumerate(self._frozen[0].channels)
+        )
+
+    def forward(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
+        """Return the realism scores and the feature maps at each depth of the network. `images` are in about [-1, 1]."""
+        features = self._frozen[0].to(images.device)(images)
+        return [head(stage) for head, stage in zip(self.heads, features, strict=True)], features
 
 
 def _feature_head(channels: int, side: int, config: DiscriminatorConfig) -> nn.Module:

@@ -15,6 +15,8 @@ from typing import Final
 
 FORMAT: Final = "facechain-portraits-1"
 """The `format` in the metadata of an ONNX file that takes such codes."""
+SIDE: Final = 128
+"""Width and height of a portrait, in pixels."""
 
 ATTRIBUTES: Final[dict[str, dict[str, float]]] = {
     "age": {"0-2": 0, "3-9": 1, "10-19": 2, "20-29": 3, "30-49": 4, "50-69": 5, "70+": 6},

@@ -20,6 +20,7 @@ from .config import (
     OptimizerConfig,
     TrainingConfig,
 )
+from .portrait_code import DIMENSION, SIDE
 
 CELEBA_IMAGES = 202_599
 PAPER_EPOCHS = 30
@@ -173,6 +174,34 @@ R3_ATTN_64 = replace(
     discriminator=replace(R3_ATTN_32.discriminator, resolution=64, widths=(64, 96, 128, 256, 320)),
 )
 
+PORTRAITS = TrainingConfig(
+    preset="portraits",
+    generator=GeneratorConfig(
+        resolution=SIDE,
+        latent_dimension=DIMENSION,
+        widths=(256, 224, 144, 80, 32),
+        attention=(16,),
+        norm=Norm.NONE,
+        init=Init.HE,
+        family=Family.PORTRAIT,
+    ),
+    discriminator=DiscriminatorConfig(
+        resolution=SIDE, widths=(16, 32, 48, 64, 96), leak=0.2, init=Init.HE, family=Family.PORTRAIT
+    ),
+    loss=LossConfig(kind=LossKind.RPGAN),
+    optimizer=OptimizerConfig(
+        learning_rate=6e-4, learning_rate_end=6e-5, beta1=0.7, beta2=0.99, generator_share=0.8
+    ),
+    batch=16,
+    total_images=400_000,
+    flip=True,
+    ema_half_life_images=4_000,
+    ema_ramp=0.04,
+    bf16=True,
+    seed=0,
+)
+"""The preset of the built-in generator `portraits`. The package `portrait_training` describes its method."""
+
 TINY = TrainingConfig(
     preset="tiny",
     generator=GeneratorConfig(
@@ -205,6 +234,7 @@ PRESETS = {
         PPSA_ADAPT,
         R3_ATTN_32,
         R3_ATTN_64,
+        PORTRAITS,
         TINY,
     )
 }

@@ -9,7 +9,7 @@ from torch import Tensor, nn
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.flop_counter import flop_registry
 
-from .config import LossKind, TrainingConfig
+from .config import Family, LossKind, TrainingConfig
 from .efficientnet_features import PooledFeatures
 from .face_embedding import FaceEmbedding
 from .losses import gradient_penalty
@@ -35,6 +35,9 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
         elif config.matching_side:
             discriminator(torch.cat([fake, fake]).detach()).sum().backward()
             (PooledFeatures(config.matching_side)(fake).sum() + FaceEmbedding()(fake).sum()).backward()
+        elif config.generator.family is Family.PORTRAIT:  # the recogniser sees about half of the images
+            scores = discriminator(fake).sum() + discriminator(fake.detach()).sum()
+            (scores + FaceEmbedding()(fake[:1]).sum()).backward()
         elif config.loss.single_pass:
             discriminator(torch.cat([fake.detach(), fake])).sum().backward()
         else:

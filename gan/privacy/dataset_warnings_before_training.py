@@ -31,12 +31,13 @@ UNKNOWN_PEOPLE: Final = (
 )
 
 
-def data_warnings(faces: FaceSet, unit: PrivacyUnit) -> Iterator[str]:
+def data_warnings(faces: FaceSet, unit: PrivacyUnit, *, checks_framing: bool = True) -> Iterator[str]:
     """Yield warnings if the images are not aligned faces, or if the privacy loss of a whole person is unknown.
 
-    `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects.
+    `faces` is a run's whole data set as it was read, and `unit` is what its differential privacy protects. A run
+    that frames the faces itself turns `checks_framing` off.
     """
-    if is_aligned(faces) is False:
+    if checks_framing and is_aligned(faces) is False:
         yield NOT_ALIGNED
     if unit is PrivacyUnit.IMAGE and not all(faces.identities):
         yield UNKNOWN_PEOPLE

@@ -26,6 +26,7 @@ from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
 from ..device import Device
 from ..errors import FilterError, MissingPackageError, PrivacyError
 from ..faces.generation import Renderer
+from ..faces.load_generator import open_any_generator
 from ..json_files import read_document
 from ..model.checkpoints import (
     GENERATOR_FILE,
@@ -35,7 +36,9 @@ from ..model.checkpoints import (
     newest_state,
     state_tensors,
 )
+from ..model.config import Family
 from ..model.networks import make_discriminator
+from ..portrait_training.labels import LABELS_FILE, read_labels
 from ..provenance_records import STAGE_FILE, StageRecord, find_label, make_record, read_stages, write_stages
 from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from ..training.train_generator import DATASET_FILE
@@ -171,11 +174,15 @@ def report_on(
     about = data_of_run(folder)
     loaded = load_generator(folder / GENERATOR_FILE)
     named = faces.named_by(loaded.config.people)
+    if is_portraits := loaded.config.generator.family is Family.PORTRAIT:
+        named = _chosen_portraits(folder, about, named)
     _check_data(folder, about, named)
     share = float(about["heldout_share"])
     training, held_out = split_by_identity(named, holdout_share=share)
     on_step("generate")
-    renderer = Renderer(loaded, seed=REPORT_SEED, device=device)
+    renderer = Renderer(
+        open_any_generator(folder)[0] if is_portraits else loaded, seed=REPORT_SEED, device=device
+    )
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.generated))])
     calibration, uncalibrated = _calibration(held_out, share, options.probes)
     discriminator, missing = _discriminator(folder, loaded)
@@ -216,6 +223,19 @@ def report_on(
         stage=write_stages(folder, [*kept, record]),
         person=person_guarantee(guarantee, faces, training),
     )
+
+
+def _chosen_portraits(folder: Path, about: Mapping[str, str], faces: FaceSet) -> FaceSet:
+    """Return the photographs that a portrait run chose, so that members and non-members are equally good ones."""
+    if faces.digest != about["digest"]:
+        return faces  # `_check_data` refuses them
+    labels = read_labels(folder)
+    if labels is None:
+        raise PrivacyError(
+            f"{folder} does not say which photographs it was trained on: {LABELS_FILE} is missing",
+            hint="run `facechain train --resume` on it, which makes that file again",
+        )
+    return labels.portraits(faces)
 
 
 def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:

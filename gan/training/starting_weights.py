@@ -16,7 +16,8 @@ import torch
 
 from ...consensus.enums_and_permissions import StageType
 from ..errors import ConfigError, PrivacyError
-from ..faces.load_generator import ASSETS
+from ..faces.load_generator import BUILT_IN, DEFAULT_GENERATOR
+from ..faces.onnx_generator import ONNX_FILE
 from ..json_files import read_document
 from ..model.checkpoints import (
     CHECKPOINTS,
@@ -27,6 +28,7 @@ from ..model.checkpoints import (
     newest_state,
 )
 from ..model.config import TrainingConfig, differences, hash_of_parts
+from ..model.portrait_file import load_portrait_weights
 from ..provenance_records import STAGE_FILE, read_stages
 
 EMBEDDED = "embedded"
@@ -100,7 +102,7 @@ class StartingWeights:
 def open_start(*names: str) -> StartingWeights:
     """Load starting weights. If several names are given, the weights of their generators are averaged.
 
-    Each name is a generator file, a run folder, or the word `embedded` for the built-in generator.
+    Each name is a generator file, a run folder, or the name of a built-in generator. `embedded` means `celeba-32`.
 
     Raises:
         CheckpointError: the weights are missing or damaged.
@@ -137,12 +139,19 @@ def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
 
 
 def _open(name: str) -> StartingWeights:
-    path = ASSETS if name == EMBEDDED else Path(name)
+    path = BUILT_IN[DEFAULT_GENERATOR] if name == EMBEDDED else Path(name)
+    if not path.exists():  # a file or folder of the user goes before a built-in name
+        path = BUILT_IN.get(name, path)
     newest = newest_state(path) if path.is_dir() else None
     if newest is not None:
         return StartingWeights(
             generator=load_generator(newest.with_name(GENERATOR_FILE)), state=load_state(newest)
         )
-    return StartingWeights(
-        generator=load_generator(path / GENERATOR_FILE if path.is_dir() else path), state=None
-    )
+    if path.is_dir():
+        path /= (
+            GENERATOR_FILE
+            if (path / GENERATOR_FILE).exists() or not (path / ONNX_FILE).exists()
+            else ONNX_FILE
+        )
+    load = load_portrait_weights if path.suffix.lower() == ".onnx" else load_generator
+    return StartingWeights(generator=load(path), state=None)

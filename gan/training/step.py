@@ -169,8 +169,11 @@ class Trainer:
             self._update_discriminator(real, fake.detach(), noise)
             if learns:
                 self._update_generator(real, fake)
+        self._end_step()
+
+    def _end_step(self) -> None:
         self.step += 1
-        self.average.update(self.generator, images_seen=self.images_seen, batch=config.batch)
+        self.average.update(self.generator, images_seen=self.images_seen, batch=self.config.batch)
         self._counted += 1
 
     def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:

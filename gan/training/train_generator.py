@@ -25,6 +25,7 @@ from pathlib import Path
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from PIL import Image
 
 from ...consensus.enums_and_permissions import StageType
@@ -125,6 +126,9 @@ class TrainingRun:
         grace_images: number of initial training images during which mode collapse is ignored.
         start: trained weights that a new run begins with; a resumed one has its own.
     """
+
+    result_file = GENERATOR_FILE
+    """The name of the generator's file in the run folder, whose hash the provenance records state."""
 
     def __init__(
         self,
@@ -356,25 +360,29 @@ class TrainingRun:
         (folder / VARIETY_FILE).write_bytes(canonical_json({"share_of_real_faces": round(share, 4)}))
 
     def _samples(self) -> Pixels:
-        dimension = self.config.generator.latent_dimension
-        latents = latent_batch(SAMPLE_SEED, range(SAMPLE_COLUMNS**2), dimension)
-        average = self.trainer.average.module
+        latents = torch.from_numpy(self._sample_latents())
         with torch.inference_mode():
-            return quantize(average(torch.from_numpy(latents).to(self.trainer.device.torch_device)))
+            return quantize(self.trainer.average.module(latents.to(self.trainer.device.torch_device)))
+
+    def _sample_latents(self) -> NDArray[np.float32]:
+        return latent_batch(SAMPLE_SEED, range(SAMPLE_COLUMNS**2), self.config.generator.latent_dimension)
+
+    def _write_result(self) -> bytes:
+        """Write `result_file` from the newest checkpoint, and return its SHA-256."""
+        written = (checkpoint_folder(self.folder, self.trainer.images_seen) / GENERATOR_FILE).read_bytes()
+        write_atomically(self.folder / GENERATOR_FILE, lambda path: path.write_bytes(written))
+        return hashlib.sha256(written).digest()
 
     def _finish(self) -> RunResult:
-        result = self.folder / GENERATOR_FILE
         seen = self.trainer.images_seen
         finished = self.trainer.step >= self.trainer.last_step
         if self.group.leads:
-            written = (checkpoint_folder(self.folder, seen) / GENERATOR_FILE).read_bytes()
-            write_atomically(result, lambda path: path.write_bytes(written))
-            write_stages(self.folder, self._stages(hashlib.sha256(written).digest()))
+            write_stages(self.folder, self._stages(self._write_result()))
             if finished and self.config.privacy.active:
                 SecretFolder.of(self.folder).end()
         return RunResult(
             folder=self.folder,
-            generator=result,
+            generator=self.folder / self.result_file,
             images_seen=seen,
             images_per_second=self.images_per_second,
             finished=finished,

@@ -5,13 +5,13 @@ from itertools import islice
 
 import numpy as np
 
-from facechain.gan.anonymizer_training.fairface import (
+from facechain.gan.anonymizer_training.training_data import VALIDATION_SHARE
+from facechain.gan.data.fairface import (
     LabelledImage,
     fills_image,
     find_landmarks,
     read_fairface,
 )
-from facechain.gan.anonymizer_training.training_data import VALIDATION_SHARE
 from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
 from facechain.media.anonymization.detection import Face

@@ -20,7 +20,6 @@ from facechain.gan.anonymizer_training.batches import (
     probe_chances,
 )
 from facechain.gan.anonymizer_training.latent_prior import FITTING_BATCH, CodePrior, fitting_steps
-from facechain.gan.anonymizer_training.muon_optimizer import Muon
 from facechain.gan.anonymizer_training.networks import CONDITIONS, OUTSIDE, PAINT_WIDTHS, Encoder, Enlarger
 from facechain.gan.anonymizer_training.train_and_export import RECORD_FILE, train_anonymizer
 from facechain.gan.anonymizer_training.training import Plan, Training, estimate
@@ -32,6 +31,7 @@ from facechain.gan.anonymizer_training.training_data import (
 )
 from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
+from facechain.gan.training.muon_optimizer import Muon
 from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     MARGIN,

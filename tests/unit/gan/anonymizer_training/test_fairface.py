@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.gan.anonymizer_training.fairface import read_fairface
 from facechain.gan.anonymizer_training.smile_and_glasses_labels import SEED_FILE
 from facechain.gan.anonymizer_training.training_data import open_training_data
+from facechain.gan.data.fairface import read_fairface
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization.crop_geometry_and_attributes import AGE, CROP, MALE, SMILE, TEMPLATE
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import cmath
 import hashlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -19,11 +19,11 @@ import numpy as np
 
 from ...media.anonymization.alignment import Array, Placement
 from ...media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
-from ..data.csv_tables import CsvRow, read_table
-from ..data.decode_image import Pixels, decode_image
-from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import list_files
 from ..errors import DatasetError
+from .csv_tables import CsvRow, read_table
+from .decode_image import Pixels, decode_image
+from .ingest_statistics import IngestStatistics
+from .list_files import list_files
 
 Network = Callable[[Pixels], Array]
 """A face detector. It returns a row for each face of an RGB image: box, five landmarks and confidence."""
@@ -69,11 +69,7 @@ def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None
     Raises:
         DatasetError: a label cannot be read, or no image of that subfolder has a label.
     """
-    rows: dict[str, tuple[str, CsvRow]] = {}
-    for file in list_files(data, IngestStatistics()):
-        if file.name.lower().endswith((".csv", ".tsv")):
-            for row in read_table(file, lambda columns: columns >= COLUMNS) or ():
-                rows[_short_name(row.cells["file"])] = f"{file.path}, line {row.line}", row
+    rows = _read_rows(data)
     if not rows:
         return None
     contents = {
@@ -87,6 +83,23 @@ def read_fairface(data: Path, part: str = "train") -> list[LabelledImage] | None
             hint="unpack the images into the folder that holds the tables",
         )
     return [_labelled(name, contents[name], *rows[name]) for name in rows if name in contents]
+
+
+def label_files(data: Path, files: Sequence[str], part: str = "train") -> list[LabelledImage | None] | None:
+    """Return the labels, without image data, of the named files of `data`. Return None if it has no label file.
+
+    A file that has no label, or lies outside FairFace's subfolder `part`, gets None.
+
+    Raises:
+        DatasetError: a label cannot be read.
+    """
+    rows = _read_rows(data)
+    if not rows:
+        return None
+    return [
+        _labelled(name, b"", *rows[name]) if name in rows and name.startswith(f"{part}/") else None
+        for name in map(_short_name, files)
+    ]
 
 
 def digest_of(images: list[LabelledImage]) -> str:
@@ -114,6 +127,16 @@ def find_landmarks(image: Pixels, detector: Network) -> tuple[Array, float] | No
 def fills_image(placement: Placement, image: Pixels) -> bool:
     """Return whether a detection is the face that the image was cropped to, and not a part of it or a bystander."""
     return 33 < image.shape[1] / placement.scale < 110 and abs(cmath.phase(placement.step)) < 0.6
+
+
+def _read_rows(data: Path) -> dict[str, tuple[str, CsvRow]]:
+    """Return the rows of FairFace's label files by the name of their image, each with its place for messages."""
+    rows = {}
+    for file in list_files(data, IngestStatistics()):
+        if file.name.lower().endswith((".csv", ".tsv")):
+            for row in read_table(file, lambda columns: columns >= COLUMNS) or ():
+                rows[_short_name(row.cells["file"])] = f"{file.path}, line {row.line}", row
+    return rows
 
 
 def _short_name(path: str) -> str:
