@@ -23,6 +23,9 @@ from ..errors import PrivacyError
 from .attack_metrics import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
 
 BLOCK = 512
+TARGET_VALUES = 2**26
+"""The most pixel values among which nearest images are searched at once, besides their mirror images."""
+SCORED_AT_ONCE = 64
 CALIBRATION_SHARE = 1 / 3
 """The share of held-out people whose faces the calibrated membership attack uses as a baseline of strangers.
 
@@ -81,20 +84,23 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Attack
 def nearest_images(images: Pixels, others: Pixels) -> Nearest:
     """Find each image's nearest neighbour among `others` and their mirror images.
 
-    Memory use grows linearly with the size of each set.
+    Both sets are converted to floating point in blocks, so large images need little more memory than they have.
     """
     centre = others.reshape(len(others), -1).mean(axis=0, dtype=np.float64).astype(np.float32)
-    targets = _flat(np.concatenate([others, others[:, :, ::-1]]), centre)
-    squares = (targets**2).sum(dim=1)
-    best, index = [], []
-    for start in range(0, len(images), BLOCK):
-        points = _flat(images[start : start + BLOCK], centre)
-        distances = (points**2).sum(dim=1, keepdim=True) + squares - 2.0 * points @ targets.T
-        nearest = distances.min(dim=1)
-        best.append(nearest.values.clamp(min=0).double())
-        index.append(nearest.indices % len(others))
-    size = targets.shape[1]
-    return Nearest(rms=(torch.cat(best) / size).sqrt().numpy(), index=torch.cat(index).numpy())
+    best, index = torch.full((len(images),), torch.inf), torch.zeros(len(images), dtype=torch.int64)
+    for first in range(0, len(others), step := max(1, TARGET_VALUES // len(centre))):
+        part = others[first : first + step]
+        targets = _flat(np.concatenate([part, part[:, :, ::-1]]), centre)
+        squares = (targets**2).sum(dim=1)
+        for start in range(0, len(images), BLOCK):
+            rows = slice(start, start + BLOCK)
+            points = _flat(images[rows], centre)
+            nearest = ((points**2).sum(dim=1, keepdim=True) + squares - 2.0 * points @ targets.T).min(dim=1)
+            index[rows] = torch.where(
+                nearest.values < best[rows], first + nearest.indices % len(part), index[rows]
+            )
+            best[rows] = torch.minimum(best[rows], nearest.values)
+    return Nearest(rms=(best.clamp(min=0).double() / len(centre)).sqrt().numpy(), index=index.numpy())
 
 
 def _flat(images: Pixels, centre: NDArray[np.float32]) -> torch.Tensor:
@@ -106,8 +112,8 @@ def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device:
     """Return the discriminator's score for each image, averaged with that of its mirror image."""
     module = discriminator.to(device.torch_device).eval()
     batches = []
-    for start in range(0, len(images), BLOCK):
-        block = torch.from_numpy(images[start : start + BLOCK]).to(device.torch_device)
+    for start in range(0, len(images), SCORED_AT_ONCE):
+        block = torch.from_numpy(images[start : start + SCORED_AT_ONCE]).to(device.torch_device)
         points = block.permute(0, 3, 1, 2).float() / HALF_RANGE - 1.0
         batches.append((module(points) + module(points.flip(3))).double().cpu() / 2)
     scores: Floats = torch.cat(batches).numpy()
