@@ -28,9 +28,13 @@ def show(name, figures):
 
 
 def check_goals(figures):
+    return report_goals(_goals(figures))
+
+
+def report_goals(goals):
     """Print a line for each goal that was measured, and return whether each is met."""
     results = {}
-    for name, value, relation, limit in _goals(figures):
+    for name, value, relation, limit in goals:
         if value is not None:
             results[name] = bool(_RELATIONS[relation](round(value, 2), limit))
             print(f"{'met   ' if results[name] else 'MISSED'} {name}: {value:.2f} ({relation} {limit})")
