@@ -19,10 +19,26 @@ Blocks below 32 MiB (the limit of older glibc) come from the heap. The heap shri
 """
 
 
-def usable_cores() -> int:
-    """Return how many cores this process may run on. Only Linux can restrict a process to some of them."""
+def usable_cores(root: Path = Path("/")) -> int:
+    """Return how many cores this process can keep busy. Only Linux can restrict it, to some cores or by a quota."""
     allowed = getattr(os, "sched_getaffinity", None)
-    return len(allowed(0)) if allowed else os.cpu_count() or 1
+    cores = len(allowed(0)) if allowed else os.cpu_count() or 1
+    return min(cores, cpu_quota_cores(root) or cores)
+
+
+def cpu_quota_cores(root: Path = Path("/")) -> int | None:
+    """Return the CPU quota of this process's container or service in cores, rounded up. None if there is none.
+
+    Linux states such limits in its control groups, which are looked for below `root`.
+    """
+    quotas = []
+    for group in _control_groups(root, "cpu"):
+        for names in (("cpu.max",), ("cpu.cfs_quota_us", "cpu.cfs_period_us")):  # versions 2 and 1
+            with suppress(OSError, ValueError):  # without a quota, version 2 says "max" and version 1 says -1
+                quota, period = (int(word) for name in names for word in (group / name).read_bytes().split())
+                if quota > 0 and period > 0:
+                    quotas.append(-(-quota // period))
+    return min(quotas, default=None)
 
 
 def usable_memory_bytes(root: Path = Path("/")) -> int:
@@ -32,15 +48,25 @@ def usable_memory_bytes(root: Path = Path("/")) -> int:
     """
     import psutil
 
-    limits, groups = [int(psutil.virtual_memory().available)], root / "sys/fs/cgroup"
-    files = [groups / "memory.max", groups / "memory/memory.limit_in_bytes"]  # versions 2 and 1
-    with suppress(OSError):
-        own = Path((root / "proc/self/cgroup").read_text("utf-8").rpartition("0::/")[2].strip())
-        files += (groups / group / "memory.max" for group in (own, *own.parents))
-    for file in files:
-        with suppress(OSError, ValueError):  # without a limit, it says "max"
-            limits.append(int(file.read_bytes()))
+    limits = [int(psutil.virtual_memory().available)]
+    for group in _control_groups(root, "memory"):
+        for name in ("memory.max", "memory.limit_in_bytes"):  # versions 2 and 1
+            with suppress(OSError, ValueError):  # without a limit, it says "max"
+                limits.append(int((group / name).read_bytes()))
     return min(limits)
+
+
+def _control_groups(root: Path, controller: str) -> list[Path]:
+    """Return the folders of this process's control group and its ancestors, in versions 1 and 2. Not all exist."""
+    mount = root / "sys/fs/cgroup"
+    folders = [mount, mount / controller]  # a container sees its own group at the top
+    with suppress(OSError, ValueError):
+        for line in (root / "proc/self/cgroup").read_text("utf-8").splitlines():
+            _, controllers, path = line.split(":", 2)
+            if not controllers or controller in controllers.split(","):
+                own, top = Path(path.lstrip("/")), mount / controller if controllers else mount
+                folders += (top / group for group in (own, *own.parents))
+    return folders
 
 
 def prefer_for_oom_kill() -> None:

@@ -7,7 +7,6 @@ grouped.
 from __future__ import annotations
 
 import json
-import os
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -18,13 +17,14 @@ from queue import SimpleQueue
 from typing import Final
 
 from ....media.files.file_sources import FolderSource, Source
+from ....media.system.resources import usable_cores
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
 from .hashing_worker_process import HashingWorker, can_start
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20
-DECODERS: Final = min(8, (os.cpu_count() or 1) + 1)
+DECODERS: Final = min(8, usable_cores() + 1)
 """The number of threads that read and decode images. That work mostly releases the GIL."""
 
 GROUP_IMAGES: Final = 256
@@ -38,7 +38,7 @@ DECODE_AHEAD: Final = 2 * DECODERS
 SMALL_AHEAD: Final = 16
 """How many groups of small images are queued for hashing at once while worker processes are running."""
 
-PROCESSES: Final = min(7, (os.cpu_count() or 1) - 1)
+PROCESSES: Final = min(7, usable_cores() - 1)
 PROCESSES_FROM: Final = 4_096
 """Minimum number of small images for which worker processes are worth starting."""
 
