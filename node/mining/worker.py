@@ -19,6 +19,7 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -191,12 +192,16 @@ class Worker:
 def speed_up(worker: Worker, backend: MiningBackend) -> None:
     """Compile the faster nonce search that `backend` names, and make the worker use it.
 
-    This runs in a background thread. A failure is reported to the parent process.
+    This runs in a background thread. A failure is reported to the parent process. If the GPU fails, the
+    fastest backend for the CPU takes over.
     """
     try:
         worker.search = open_search(backend)
     except Exception as error:  # noqa: BLE001 - on any compiler error, the hashlib search continues
         worker.report_failure(error)
+        if backend is MiningBackend.CUDA:
+            with suppress(Exception):  # the operator needs to see the GPU's error, and not this one
+                worker.search = open_search(MiningBackend.AUTO)
 
 
 def main(arguments: Sequence[str] = ()) -> None:

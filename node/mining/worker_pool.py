@@ -34,7 +34,19 @@ A worker notices the closed input within about 30 ms.
 
 CRASHES_IN_A_ROW_MAX: Final = 5
 """A crashed mining worker is restarted at most this many times in a row. A progress report resets the count."""
-PASSED_ON: Final = ("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "CUDA_VISIBLE_DEVICES")
+PASSED_ON: Final = (
+    *("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "TMPDIR"),
+    *("CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "CUDA_CACHE_PATH"),
+    *(
+        "CC",
+        "CXX",
+        "CPATH",
+        "C_INCLUDE_PATH",
+        "LIBRARY_PATH",
+    ),  # Triton compiles its launcher with a C compiler
+    *("TRITON_HOME", "TRITON_CACHE_DIR", "TRITON_LIBCUDA_PATH", "TRITON_LIBDEVICE_PATH"),
+    *("TRITON_PTXAS_PATH", "TRITON_PTXAS_BLACKWELL_PATH", "TRITON_CUDACRT_PATH", "TRITON_CUDART_PATH"),
+)
 """The names of the only environment variables that mining workers inherit, so that they get none of the secrets."""
 
 
@@ -72,7 +84,7 @@ class MiningWorkerPool:
         self.backend = resolve_backend(backend)
         self._is_explicit = backend is not MiningBackend.AUTO
         self.backend_failure: str | None = None
-        """The error message if an explicitly configured backend failed and the workers fell back to `hashlib`."""
+        """The error message if an explicitly configured backend failed and the workers fell back to a slower one."""
         self._tasks: list[asyncio.Task[None]] = []
         self._job = STOP
         self._jobs = 0
@@ -172,7 +184,7 @@ class MiningWorkerPool:
 
     def _on_failure(self, reason: bytes) -> None:
         cause = " ".join(reason.decode(errors="replace").split())
-        message = f"the mining backend {self.backend} failed, so mining continues slowly in Python ({cause})"
+        message = f"the mining backend {self.backend} failed, so mining continues with a slower one ({cause})"
         log.log(logging.ERROR if self._is_explicit else logging.WARNING, "%s", message)
         if self._is_explicit:
             self.backend_failure = message

@@ -9,12 +9,15 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 
+import psutil
 import pytest
 
-from facechain.node.mining.backends import MiningBackend
+from facechain.node.mining.backends import MiningBackend, has_graphics_card
 from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES, search
-from facechain.node.mining.worker import NICENESS
+from facechain.node.mining.llvm_search import CompiledSearch
+from facechain.node.mining.worker import NICENESS, speed_up
 from facechain.node.mining.worker_pool import IMPORT_ROOT, MinerBroken, MiningWorkerPool, WorkersBusy
 from support.deadline import eventually, wait_until
 
@@ -143,6 +146,26 @@ async def test_a_search_goes_on_where_compiling_fails(
     assert record.levelname == level
     assert "RuntimeError: no code for this processor" in record.getMessage()
     assert workers.backend_failure == (None if backend is MiningBackend.AUTO else record.getMessage())
+
+
+async def test_a_cuda_worker_gets_its_compiler_but_no_secret(monkeypatch) -> None:
+    settings = {"CC": "gcc-13", "TRITON_CACHE_DIR": "/cache"}
+    for name, value in (settings | {"FACECHAIN_PASSPHRASE": "secret"}).items():
+        monkeypatch.setenv(name, value)
+    async with MiningWorkerPool(1) as workers:
+        await workers.mine(PREFIX, EASY)
+        variables = psutil.Process(workers.process_ids[0]).environ()
+    assert variables.items() >= settings.items()
+    assert "FACECHAIN_PASSPHRASE" not in variables
+
+
+@pytest.mark.skipif(has_graphics_card(), reason="needs a machine on which CUDA fails")
+def test_the_compiled_search_takes_over_where_cuda_fails() -> None:
+    failures = []
+    worker = SimpleNamespace(search=search, report_failure=failures.append)
+    speed_up(worker, MiningBackend.CUDA)
+    assert len(failures) == 1
+    assert isinstance(worker.search, CompiledSearch)
 
 
 async def test_closing_ends_the_processes() -> None:
