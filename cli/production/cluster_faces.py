@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.clustering_options import clustering_options, fit_default_clusters
-from ..common.generator_options import report_ingest_statistics, show
+from ..common.generator_options import report_ingest_statistics
 from ..common.options import examples, json_option, path_option
-from ..common.output import say
+from ..common.output import columns, emit, facts, plain, say
 from ..common.progress import progress_bar
 
 if TYPE_CHECKING:
-    from ...gan.clusters.clustering import ClusteringOptions
+    from ...gan.clusters.clustering import Clustering, ClusteringOptions
 
 
 @click.command(
@@ -54,16 +54,20 @@ def cluster(
     labels, charts, and the face nearest to each centroid, and prints how well the clusters are separated.
     """
     from ...gan.clusters.files import write_clustering, write_umap
-    from ...gan.clusters.quality import measure_quality
     from ...gan.clusters.stage_record import clustering_record
     from ...gan.clusters.stored_images import open_stored_images
+    from ...gan.faces.portrait_options import SAMPLING
     from ...gan.model.latents import parse_seed
     from ...gan.provenance_records import STAGE_FILE, extend, read_stages, write_stages
 
     with progress_bar(None, "decode") as advance:
         stored = open_stored_images(images, advance=advance)
     faces = stored.faces
-    report_ingest_statistics(faces.source, faces.census)
+    if faces.census.found:
+        report_ingest_statistics(faces.source, faces.census)
+    before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
+    if any(("sampling", SAMPLING) in stage.details for stage in before):
+        clustering = clustering.for_portraits()
     options = fit_default_clusters(replace(clustering, components=components), len(faces))
     with progress_bar(len(faces), "cluster") as advance:
         result = stored.cluster(options, seed=parse_seed(seed), advance=advance)
@@ -72,23 +76,31 @@ def cluster(
     digest = write_clustering(result, faces.names, stored.previews(result.medoids.tolist()), out)
     if umap:
         write_umap(result, out, seed=parse_seed(seed))
-    before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
     write_stages(
         out, extend(before, clustering_record(result, options, before[-1].label if before else None))
     )
-    show(
-        {
-            "out": str(out),
-            "images": len(faces),
-            "withheld": len(faces) - int(result.sizes.sum()),
-            "clusters": len(result.centroids),
-            "feature_space": result.feature_space,
-            **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
-            "smallest": int(result.sizes.min()),
-            "largest": int(result.sizes.max()),
-            "variance_kept": round(result.explained, 4),
-            **measure_quality(result, seed=parse_seed(seed)).to_json(),
-            "model_sha256": digest.hex(),
-        },
-        as_json=as_json,
-    )
+    _print(result, out, digest, seed=parse_seed(seed), as_json=as_json)
+
+
+def _print(result: "Clustering", out: Path, digest: bytes, *, seed: bytes, as_json: bool) -> None:
+    from ...gan.clusters.descriptions import describe_clusters
+    from ...gan.clusters.quality import measure_quality
+
+    content: dict[str, object] = {
+        "out": str(out),
+        "images": len(result.labels),
+        "withheld": len(result.labels) - int(result.sizes.sum()),
+        "clusters": len(result.centroids),
+        "feature_space": result.feature_space,
+        **({"framing": result.framing, "without_face": result.without_face} if result.framing else {}),
+        "smallest": int(result.sizes.min()),
+        "largest": int(result.sizes.max()),
+        "variance_kept": round(result.explained, 4),
+        **measure_quality(result, seed=seed).to_json(),
+        "model_sha256": digest.hex(),
+    }
+    lines = facts((name.replace("_", " "), plain(value)) for name, value in content.items())
+    if descriptions := describe_clusters(result):
+        content["descriptions"] = rows = descriptions.to_json()
+        lines += ["", *columns(list(rows[0]), [[str(cell) for cell in row.values()] for row in rows])]
+    emit(content, as_json=as_json, lines=lines)

@@ -76,11 +76,34 @@ def open_stored_images(path: Path, *, advance: Callable[[int], object] = lambda 
     """List the images at `path`, without duplicate files. `advance` is called with 1 for each decoded file.
 
     Raises:
-        DatasetError: the path is missing, has no image, or images cannot be decoded.
+        DatasetError: the path is missing, has no image, or images cannot be decoded or differ in size.
     """
     if path.suffix == ARRAY_SUFFIX:
         return StoredImages(path=path, faces=open_array(path))
-    faces = open_dataset(
-        path, resolution=None, progress=lambda _: advance(1), cut=lambda image, _: thumbnail(image)
-    )
+    shrink = _Thumbnails()
+
+    def count(_: int) -> None:
+        shrink.sizes.append(shrink.last_size)
+        advance(1)
+
+    faces = open_dataset(path, resolution=None, progress=count, cut=shrink)
+    for name, (width, height) in zip(faces.names, shrink.sizes, strict=True):
+        if (width, height) != shrink.sizes[0]:
+            raise DatasetError(
+                f"{name} differs in size from {faces.names[0]}: {width}x{height} instead of "
+                f"{'x'.join(map(str, shrink.sizes[0]))}",
+                hint="name a folder that has only faces of one size",
+            )
     return StoredImages(path=path, faces=faces)
+
+
+class _Thumbnails:
+    """Shrinks images while they are loaded, and remembers their sizes, which the thumbnails no longer show."""
+
+    def __init__(self) -> None:
+        self.sizes: list[tuple[int, int]] = []
+        self.last_size = (0, 0)
+
+    def __call__(self, image: Image.Image, _resolution: int | None) -> Pixels:
+        self.last_size = image.size
+        return thumbnail(image.resize(self.sizes[0]) if self.sizes else image)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from click.testing import CliRunner
+from PIL import Image
 
 from facechain.cli.production.produce import produce
 from facechain.gan.batch.build_release_filter import calibrate_filter
@@ -56,6 +57,13 @@ def test_tight_crops_are_not_cropped_again(people):
     covered[:, 13:] = 128  # what a second crop would keep is mostly hidden
     pairs = replace(people, images=np.concatenate([tight, covered]), identities=people.identities[:12] * 2)
     assert choose_framing(pairs) is WHOLE_IMAGE
+
+
+def test_unnamed_faces_in_the_framing_of_fairface_are_shown_whole(people):
+    tight = np.array(
+        [Image.fromarray(image).resize((128, 128), box=(5, 10, 27, 32)) for image in people.images[:24]]
+    )
+    assert choose_framing(replace(made_faces(people=24, per_person=1), images=tight)) is WHOLE_IMAGE
 
 
 def test_the_filter_needs_reference_faces_with_several_images_of_a_person(tmp_path):

@@ -1,7 +1,11 @@
+from dataclasses import replace
+
 import numpy as np
 import pytest
+from PIL import Image
 
-from facechain.gan.batch.release_filter import ReferenceFilter, ReleaseFilter
+from facechain.gan.batch.build_release_filter import reference_resolution
+from facechain.gan.batch.release_filter import PixelEmbedder, ReferenceFilter, ReleaseFilter
 from facechain.gan.data import generated_duplicates
 from facechain.gan.data.datasets import split_by_identity
 from facechain.gan.data.generated_duplicates import unique_images
@@ -24,6 +28,37 @@ def test_planted_training_faces_are_rejected(reference: ReferenceFilter) -> None
     noisy = (planted.astype(int) + grain).clip(0, 255).astype(np.uint8)
     for copies in (planted, mirrored, noisy):
         assert not reference.check(copies).accepted.any()
+
+
+@pytest.mark.parametrize("height, width", [(128, 128), (600, 400)])
+def test_large_images_are_compared_by_their_thumbnails(monkeypatch, height, width) -> None:
+    monkeypatch.setattr("facechain.gan.batch.release_filter.THUMBNAIL_SIDE", 8)  # 32 takes ten seconds
+    faces = made_faces(people=40, per_person=2, side=128)
+    embedder = PixelEmbedder.fit(faces)
+    assert embedder.matrix.shape[0] == 8 * 8 * 3
+    copies = np.array([Image.fromarray(image).resize((width, width)) for image in faces.images[:6]])
+    copies = np.pad(copies, ((0, 0), ((height - width) // 2,) * 2, (0, 0), (0, 0)))
+    assert (embedder.embed(copies) * embedder.embed(faces.images[:6])).sum(axis=1).min() > 0.95
+
+
+def test_a_filter_of_small_images_rejects_enlarged_training_faces(reference: ReferenceFilter) -> None:
+    enlarged = np.array([Image.fromarray(image).resize((256, 256)) for image in TRAINING.images[:10]])
+    assert not reference.check(enlarged).accepted.any()
+
+
+@pytest.mark.parametrize(
+    "side, kind, loaded", [(64, "pixels", 64), (65, "pixels", 32), (128, "face", 128), (1024, "face", 256)]
+)
+def test_reference_faces_are_loaded_at_a_bounded_size(side, kind, loaded) -> None:
+    assert reference_resolution(side, kind) == loaded
+
+
+def test_the_digest_of_the_references_covers_their_labels(reference: ReferenceFilter) -> None:
+    renamed = replace(TRAINING, identities=("somebody else", *TRAINING.identities[1:]))
+    assert (
+        ReferenceFilter(renamed, HELD_OUT, false_match_rate=1e-4).reference_digest
+        != reference.reference_digest
+    )
 
 
 def test_most_unrelated_faces_are_accepted(reference: ReferenceFilter) -> None:
