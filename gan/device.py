@@ -2,16 +2,33 @@
 
 from __future__ import annotations
 
+import logging
+import os
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
+from threading import RLock
+from typing import Any
 
 import torch
 
-from .errors import ConfigError
+from ..media.errors import REFUSED
+from ..media.system.resources import cpu_quota_cores
+from .errors import ConfigError, ProducerError
 from .malloc_tuning import keep_freed_memory
 
 CHOICES = ("auto", "cpu", "cuda")
+CPU = torch.device("cpu")
+
+_log = logging.getLogger(__name__)
+_cuda_flags = RLock()
+"""PyTorch's flags belong to the whole process, so only one thread at a time may change them and compute."""
+
+
+class DeviceError(ProducerError):
+    """A GPU is there, but PyTorch cannot compute on it."""
+
+    exit_code = REFUSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,19 +58,103 @@ class Device:
 
 
 def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
-    """Open the device `auto`, `cpu` or `cuda` (GPU `number`). bfloat16 is enabled only if the hardware supports it."""
+    """Open the device `auto`, `cpu` or `cuda` (GPU `number`). bfloat16 is enabled only if the hardware supports it.
+
+    `auto` takes the first GPU from `number` on that can compute, and otherwise the CPU. It logs a warning for
+    each GPU that it skips. A full GPU is not skipped, because a run that was meant for it could take days on a CPU.
+
+    Raises:
+        ConfigError: the name is unknown, or `cuda` names a GPU that does not exist.
+        DeviceError: `cuda` names a GPU that cannot compute.
+    """
     if name not in CHOICES:
         raise ConfigError(f"unknown device {name}", hint=f"choose one of {', '.join(CHOICES)}")
-    has_cuda = torch.cuda.is_available()
-    if name == "cuda" and not has_cuda:
+    where = CPU
+    if name == "cuda":
+        where = select_gpu(number)
+    elif name == "auto":
+        where = _first_working_gpu(number) or CPU
+    if where == CPU:
+        keep_freed_memory()
+    _respect_cpu_quota()
+    return Device(torch_device=where, bf16=bf16 and _supports_bf16(where.type))
+
+
+def select_gpu(number: int) -> torch.device:
+    """Make GPU `number` the current one of this thread, and check that PyTorch can compute on it.
+
+    `torch.cuda.is_available` only counts GPUs. It is also true for one that is too old for PyTorch's kernels.
+
+    Raises:
+        ConfigError: there is no such GPU.
+        DeviceError: the GPU cannot compute.
+    """
+    if not torch.cuda.is_available():
         raise ConfigError(
             "no CUDA device was found", hint="check the GPU and its driver, or use --device cpu"
         )
-    kind = "cuda" if has_cuda and name != "cpu" else "cpu"
-    where = torch.device(kind, number) if kind == "cuda" else torch.device(kind)
-    if kind == "cpu":
-        keep_freed_memory()
-    return Device(torch_device=where, bf16=bf16 and _supports_bf16(kind))
+    if number >= (count := torch.cuda.device_count()):
+        raise ConfigError(
+            f"there is no GPU {number}: this machine has {count}, numbered from 0",
+            hint=f"start one process for each GPU (torchrun --nproc-per-node {count}), or use --device cpu",
+        )
+    gpu = torch.device("cuda", number)
+    try:
+        torch.cuda.set_device(gpu)
+        ones = torch.ones(2, 2, device=gpu)
+        torch.addmm(ones, ones, ones).cpu()  # the copy waits for the result, and so for any error
+    except RuntimeError as error:
+        reason = str(error).strip().partition("\n")[0]
+        if "out of memory" in reason or "ALLOC_FAILED" in reason:
+            raise
+        raise DeviceError(
+            f"PyTorch {torch.__version__} cannot compute on GPU {number} ({reason})",
+            hint="install a build of PyTorch that suits the GPU and its driver, or use --device cpu",
+        ) from error
+    return gpu
+
+
+def _first_working_gpu(first: int) -> torch.device | None:
+    for number in range(first, torch.cuda.device_count() if torch.cuda.is_available() else 0):
+        try:
+            return select_gpu(number)
+        except DeviceError as error:
+            _log.warning("warning: %s, so that GPU is not used", error)
+    return None
+
+
+def _respect_cpu_quota() -> None:
+    """Lower PyTorch's threads to a container's CPU quota, which it ignores, unless the user has set their number."""
+    quota = cpu_quota_cores()
+    if (
+        quota
+        and quota < torch.get_num_threads()
+        and not {"OMP_NUM_THREADS", "MKL_NUM_THREADS"} & {*os.environ}
+    ):
+        torch.set_num_threads(quota)
+
+
+@contextmanager
+def full_precision(device: torch.device) -> Iterator[None]:
+    """Make a GPU compute in full float32 in a `with` block, with algorithms that give the same result each time.
+
+    By default, cuDNN rounds the inputs of convolutions to TF32, which changes every image and every feature.
+    """
+    if device.type != "cuda":
+        yield
+        return
+    cudnn: Any = torch.backends.cudnn
+    matmul = torch.backends.cuda.matmul
+    settings: list[tuple[object, str, object]] = [(cudnn, "deterministic", True), (cudnn, "benchmark", False)]
+    if hasattr(cudnn, "conv"):  # from torch 2.9 on, which raises if its old and new flags are mixed
+        settings += [(cudnn.conv, "fp32_precision", "ieee"), (matmul, "fp32_precision", "ieee")]
+    else:
+        settings += [(cudnn, "allow_tf32", False), (matmul, "allow_tf32", False)]
+    with _cuda_flags, ExitStack() as restore:
+        for owner, name, value in settings:
+            restore.callback(setattr, owner, name, getattr(owner, name))
+            setattr(owner, name, value)
+        yield
 
 
 @contextmanager
@@ -69,7 +170,9 @@ def torch_threads(count: int) -> Iterator[None]:
 
 def _supports_bf16(kind: str) -> bool:
     if kind == "cuda":
-        return bool(torch.cuda.is_bf16_supported())
+        return bool(torch.cuda.is_bf16_supported(including_emulation=False))
+    if not torch.backends.mkldnn.is_available():  # type: ignore[no-untyped-call]
+        return False  # the builds for macOS have no oneDNN, and lack the operator below
     return bool(torch.ops.mkldnn._is_mkldnn_bf16_supported()) and not _emulates_bf16()  # noqa: SLF001 - no public form
 
 

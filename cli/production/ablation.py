@@ -71,8 +71,8 @@ def ablation(
         images=images, seeds=seeds, count=count, clusters=clusters, holdout_share=holdout_share
     )
     faces = load_faces(data, config.generator.resolution)
-    network = open_network("efficientnet-lite0")
     where = open_device(device, bf16=config.bf16)
+    network = open_network("efficientnet-lite0", device=where.torch_device)
     trainings = study.run_trainings(
         config,
         faces,

@@ -114,7 +114,11 @@ def evaluate(
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()
     files = {"inception_weights": inception_weights, "resnet_weights": resnet_weights}
-    networks = [open_network(name, **files, dinov2_weights=dinov2_weights) for name in asked]
+    where = open_device(device, bf16=False)
+    networks = [
+        open_network(name, **files, dinov2_weights=dinov2_weights, device=where.torch_device)
+        for name in asked
+    ]
     loaded, stages = open_generator(checkpoint)
     faces = load_faces(data, loaded.config.generator.resolution, people=loaded.config.people)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
@@ -124,7 +128,7 @@ def evaluate(
             faces,
             networks,
             options=options,
-            device=open_device(device, bf16=False),
+            device=where,
             on_progress=report,
         )
     if earlier is not None:

@@ -16,6 +16,7 @@ import torch
 from torch import Tensor
 
 from ...media.system.install_hints import install_hint
+from ..device import CPU
 from ..errors import CheckpointError, MissingPackageError
 from ..model.efficientnet import normalized
 
@@ -30,10 +31,10 @@ SHA256: Final = {
 _BY_HAND: Final = f"put {' and '.join(SHA256)} from huggingface.co/{REPOSITORY} into a folder, and name it with --dinov2-weights"
 
 
-def open_dinov2(folder: Path | None) -> Callable[[Tensor], Tensor]:
+def open_dinov2(folder: Path | None, device: torch.device = CPU) -> Callable[[Tensor], Tensor]:
     """Load the network DINOv2, and return a function that computes images' feature vectors without gradients.
 
-    The function maps images (N, 3, S, S) in [0, 1] to the network's class tokens (N, 384), each of which
+    The function maps images (N, 3, S, S) in [0, 1] on `device` to the network's class tokens (N, 384), each of which
     summarises one image. If `folder` is None, the model's files come from huggingface.co or from its cache on
     this machine.
 
@@ -52,9 +53,11 @@ def open_dinov2(folder: Path | None) -> Callable[[Tensor], Tensor]:
     for name, expected in SHA256.items():
         _check_file(folder / name, expected)
     transformers.logging.disable_progress_bar()
-    network = transformers.Dinov2Model.from_pretrained(
-        folder, use_safetensors=True, local_files_only=True
-    ).eval()
+    network = (
+        transformers.Dinov2Model.from_pretrained(folder, use_safetensors=True, local_files_only=True)
+        .to(device)
+        .eval()
+    )
 
     @torch.inference_mode()
     def class_tokens(images: Tensor) -> Tensor:

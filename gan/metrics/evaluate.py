@@ -13,7 +13,7 @@ from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
 from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.decode_image import RESIZER
-from ..device import Device
+from ..device import Device, full_precision
 from ..errors import CheckpointError, DatasetError
 from ..faces.generation import Renderer
 from ..json_files import canonical_json
@@ -213,7 +213,10 @@ def _judge(
     discriminator = make_discriminator(config.discriminator)
     discriminator.load_state_dict(state_tensors(state, "discriminator"))
     discriminator.eval().to(device.torch_device)
-    on_real, on_fake = (discriminator_scores(discriminator, images, device) for images in (unseen, generated))
+    with full_precision(device.torch_device):
+        on_real, on_fake = (
+            discriminator_scores(discriminator, images, device) for images in (unseen, generated)
+        )
     return evaluate_discriminator(on_real, on_fake, relativistic=config.loss.kind is LossKind.RPGAN)
 
 

@@ -19,6 +19,7 @@ from PIL import Image
 
 from ...media.system.install_hints import install_hint
 from ..data.datasets import Pixels
+from ..device import CPU, full_precision
 from ..errors import ConfigError, MissingPackageError
 from ..model import face_embedding
 from ..model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
@@ -26,7 +27,7 @@ from ..model.resnet_weights import SHA256 as RESNET_SHA256
 from ..model.resnet_weights import open_resnet_weights
 from ..model.weights_cache import cached_weights_path
 from . import dinov2
-from .frechet import INPUT_SIDE, extract_features, open_extractor
+from .frechet import GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER
 
 EFFICIENTNET = "efficientnet-lite0"
@@ -88,22 +89,23 @@ def open_network(
     inception_weights: Path | None = None,
     resnet_weights: Path | None = None,
     dinov2_weights: Path | None = None,
+    device: torch.device = CPU,
 ) -> FeatureNetwork:
-    """Load the pretrained feature network `name`, which must be one of `NAMES`.
+    """Load the pretrained feature network `name`, which must be one of `NAMES`, onto `device`.
 
     Raises:
         ConfigError: the name is unknown, or the network's package or weights are missing.
     """
     if name == EFFICIENTNET:
-        return EfficientNetLite0()
+        return EfficientNetLite0(device)
     if name == INCEPTION:
-        return InceptionV3(inception_weights or _cached_inception())
+        return InceptionV3(inception_weights or _cached_inception(), device)
     if name == DLIB_FACE:
-        return DlibFace()
+        return DlibFace(device)
     if name == RESNET18:
-        return ResNet18(resnet_weights)
+        return ResNet18(resnet_weights, device)
     if name == DINOV2:
-        return Dinov2Small(dinov2_weights)
+        return Dinov2Small(dinov2_weights, device)
     raise ConfigError(f"unknown feature network {name}", hint=f"choose one of {', '.join(NAMES)}")
 
 
@@ -114,8 +116,8 @@ class EfficientNetLite0:
     canonical = False
     resizer = EFFICIENTNET_RESIZER
 
-    def __init__(self) -> None:
-        self._extractor = open_extractor()
+    def __init__(self, device: torch.device = CPU) -> None:
+        self._extractor = open_extractor(device)
         self.weights_sha256 = self._extractor.weights_sha256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
@@ -132,21 +134,21 @@ class InceptionV3:
 
     resizer = INCEPTION_RESIZER
 
-    def __init__(self, weights: Path) -> None:
+    def __init__(self, weights: Path, device: torch.device = CPU) -> None:
         self.weights_sha256 = _digest(weights)
         self.canonical = self.weights_sha256.startswith(CANONICAL_INCEPTION)
         self.name = "inception" if self.canonical else f"inception_{self.weights_sha256[:8]}"
-        self._module = _load_inception(weights)
+        self._module, self._device = _load_inception(weights).to(device), device
 
     @torch.inference_mode()
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return the pooled features (N, 2048) and logits (N, 1008)."""
         pooled, logits = [], []
-        for start in range(0, len(images), INCEPTION_BATCH):
-            batch = torch.from_numpy(images[start : start + INCEPTION_BATCH]).permute(0, 3, 1, 2)
-            outputs = self._module(batch.contiguous())
-            pooled.append(outputs[0].double().numpy())
-            logits.append(outputs[1].double().numpy())
+        for batch in batches_on(self._device, images, cpu_batch=INCEPTION_BATCH):
+            with full_precision(self._device):
+                outputs = self._module(batch.contiguous())
+            pooled.append(outputs[0].cpu().double().numpy())
+            logits.append(outputs[1].cpu().double().numpy())
             on_images(len(batch))
         return Features(pooled=np.concatenate(pooled), logits=np.concatenate(logits))
 
@@ -164,13 +166,15 @@ class DlibFace:
     canonical = False
     resizer = DLIB_RESIZER
 
-    def __init__(self) -> None:
-        self._module = face_embedding.FaceEmbedding()
+    def __init__(self, device: torch.device = CPU) -> None:
+        self._module, self._device = face_embedding.FaceEmbedding().to(device), device
         self.weights_sha256 = face_embedding.SHA256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return dlib's face embedding (N, 128) of each whole image, without cropping it to the face first."""
-        return _enlarged_features(lambda part: self._module(part * 2 - 1), images, DLIB_SIDE, on_images)
+        return _enlarged_features(
+            lambda part: self._module(part * 2 - 1), images, DLIB_SIDE, self._device, on_images
+        )
 
 
 class ResNet18:
@@ -187,7 +191,7 @@ class ResNet18:
     resizer = f"pillow-bicubic-{INPUT_SIDE}"
     weights_sha256 = RESNET_SHA256
 
-    def __init__(self, weights: Path | None) -> None:
+    def __init__(self, weights: Path | None, device: torch.device = CPU) -> None:
         from torchvision.models import resnet18
         from torchvision.transforms import Normalize
 
@@ -195,11 +199,12 @@ class ResNet18:
         network.load_state_dict(open_resnet_weights(weights))
         network.fc = torch.nn.Identity()
         self._module = torch.nn.Sequential(Normalize(IMAGENET_MEAN, IMAGENET_STD), network)
-        self._module.eval().to(memory_format=torch.channels_last)
+        self._module.eval().to(device, memory_format=torch.channels_last)
+        self._device = device
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return a vector of 512 features for each image."""
-        return _enlarged_features(self._module, images, INPUT_SIDE, on_images)
+        return _enlarged_features(self._module, images, INPUT_SIDE, self._device, on_images)
 
 
 class Dinov2Small:
@@ -216,26 +221,32 @@ class Dinov2Small:
     resizer = f"pillow-bicubic-{INPUT_SIDE}"
     weights_sha256 = dinov2.SHA256[dinov2.WEIGHTS_FILE]
 
-    def __init__(self, folder: Path | None) -> None:
-        self._class_tokens = dinov2.open_dinov2(folder)
+    def __init__(self, folder: Path | None, device: torch.device = CPU) -> None:
+        self._class_tokens, self._device = dinov2.open_dinov2(folder, device), device
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return the features (N, 384). They are the transformer's class token, which summarises a whole image."""
-        return _enlarged_features(self._class_tokens, images, INPUT_SIDE, on_images)
+        return _enlarged_features(self._class_tokens, images, INPUT_SIDE, self._device, on_images)
 
 
 @torch.inference_mode()
 def _enlarged_features(
-    network: Callable[[torch.Tensor], torch.Tensor], images: Pixels, side: int, on_images: OnImages
+    network: Callable[[torch.Tensor], torch.Tensor],
+    images: Pixels,
+    side: int,
+    device: torch.device,
+    on_images: OnImages,
 ) -> Features:
     """Resize images to `side` pixels, scale their values to [0, 1], and return the features that `network` computes."""
-    batches = []
-    for start in range(0, len(images), DLIB_BATCH):
+    batches, size = [], DLIB_BATCH if device == CPU else GPU_BATCH
+    for start in range(0, len(images), size):
         large = [
             np.asarray(Image.fromarray(image).resize((side, side), Image.Resampling.BICUBIC))
-            for image in images[start : start + DLIB_BATCH]
+            for image in images[start : start + size]
         ]
-        batches.append(network(torch.from_numpy(np.stack(large)).permute(0, 3, 1, 2) / 255).double().numpy())
+        batch = torch.from_numpy(np.stack(large)).to(device).permute(0, 3, 1, 2)
+        with full_precision(device):
+            batches.append(network(batch / 255).cpu().double().numpy())
         on_images(len(large))
     return Features(pooled=np.concatenate(batches))
 

@@ -40,7 +40,7 @@ def assess_run(
     loaded = load_generator(run.folder / GENERATOR_FILE)
     renderer = Renderer(loaded, seed=EVALUATION_SEED, device=run.trainer.device)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])
-    extractor = open_extractor()
+    extractor = open_extractor(run.trainer.device.torch_device)
 
     def features(images: Pixels) -> np.ndarray[tuple[int, ...], np.dtype[np.float64]]:
         return extract_features(extractor, images, on_images=on_images)

@@ -18,6 +18,7 @@ import torch
 from torch import Tensor
 from torch import distributed as dist
 
+from ..device import select_gpu
 from ..errors import ConfigError
 
 LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
@@ -83,8 +84,13 @@ ALONE = ProcessGroup()
 def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     """Join the process group that `torchrun` started. Without `torchrun`, yield a group of one.
 
+    With `cuda`, each process on a machine with GPUs takes the one that has its local rank. It does not fall back
+    to another device, because the other processes would then wait for it.
+
     Raises:
-        ConfigError: one of RANK, WORLD_SIZE and LOCAL_RANK is set, but not all are set to integers.
+        ConfigError: one of RANK, WORLD_SIZE and LOCAL_RANK is set, but not all are set to integers. Or there are
+            more processes than GPUs.
+        DeviceError: this process's GPU cannot compute.
     """
     if not any(name in os.environ for name in LAUNCHED):
         yield ALONE
@@ -99,7 +105,10 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
     if size == 1:
         yield ALONE
         return
-    dist.init_process_group("nccl" if cuda and torch.cuda.is_available() else "gloo")
+    if cuda and torch.cuda.is_available():
+        dist.init_process_group("nccl", device_id=select_gpu(local))
+    else:
+        dist.init_process_group("gloo")
     try:
         yield ProcessGroup(rank=rank, size=size, local_rank=local)
     finally:

@@ -6,8 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
+import torch
 
-from facechain.gan.device import open_device
+from facechain.gan.device import open_device, torch_threads
 
 CHURN = """
 import gc
@@ -44,3 +45,17 @@ def test_freed_layers_stay_with_a_process_that_computes_on_a_cpu() -> None:
     )
     assert before < 10
     assert now > 60
+
+
+def test_a_build_of_torch_without_onednn_computes_in_float32(monkeypatch) -> None:
+    monkeypatch.setattr(torch.backends.mkldnn, "is_available", lambda: False)  # as on macOS
+    monkeypatch.setattr(torch.ops, "mkldnn", object())
+    assert not open_device("cpu", bf16=True).bf16
+
+
+@pytest.mark.parametrize("chosen, threads", [(None, 2), ("3", 3)])
+def test_torch_keeps_to_a_cpu_quota_unless_its_threads_were_chosen(monkeypatch, chosen, threads) -> None:
+    monkeypatch.setattr("facechain.gan.device.cpu_quota_cores", lambda: 2)
+    monkeypatch.setattr("os.environ", {"OMP_NUM_THREADS": chosen} if chosen else {})
+    with torch_threads(3):
+        assert open_device("cpu", bf16=False).name == f"cpu, {threads} threads"

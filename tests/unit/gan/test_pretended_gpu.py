@@ -1,0 +1,153 @@
+"""The commands of a producer on the stand-in for NVIDIA GPUs, and the choice of a device."""
+
+import numpy as np
+import pytest
+import torch
+from torch import distributed
+
+from facechain.cli.main import run
+from facechain.gan.device import DeviceError, open_device
+from facechain.gan.errors import ConfigError
+from facechain.gan.metrics.extractors import open_network
+from facechain.gan.provenance_records import read_stages
+from facechain.gan.training.distributed import open_group
+from support.commands import output
+from support.faces import made_faces, write_zip
+from support.pretend_cuda import A100, FULL, NEARLY_FULL, T4, TOO_OLD, pretend_cuda
+
+MISTAKES = {
+    "mixed operands": lambda card, host: card + host,
+    "concatenation": lambda card, host: torch.cat([card * 2, host]),
+    "two cards": lambda card, host: card + host.to("cuda:1"),
+    "a module left behind": lambda card, _: torch.nn.Linear(2, 2)(card),
+    "numpy": lambda card, _: card.numpy(),
+    "asarray": lambda card, _: np.asarray(card[0]),
+    "a generator of the host": lambda card, _: torch.randn(
+        2, device=card.device, generator=torch.Generator()
+    ),
+}
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_the_stand_in_refuses_what_a_card_refuses(mistake):
+    with pretend_cuda(A100, A100), pytest.raises((RuntimeError, TypeError), match=r"cuda"):
+        MISTAKES[mistake](torch.ones(2, 2, device="cuda"), torch.ones(2, 2))
+
+
+@pytest.fixture(scope="module")
+def data(tmp_path_factory):
+    return str(write_zip(made_faces(people=160, per_person=2), tmp_path_factory.mktemp("data") / "faces.zip"))
+
+
+@pytest.mark.parametrize("card, precision", [(A100, "bfloat16"), (T4, "float32")])
+def test_training_runs_on_the_card_and_uses_only_native_bfloat16(data, tmp_path, capsys, card, precision):
+    arguments = ("--preset", "tiny", "--set", "bf16=true", "--images", "32")
+    with pretend_cuda(card) as machine:
+        output(capsys, "train", "--data", data, "--out", str(tmp_path), *arguments)
+    assert set(machine.convolutions) == {"cuda:0"}
+    assert machine.precisions[precision] > 0
+    assert bool(machine.precisions["bfloat16"]) == (card is A100)
+
+
+def test_a_filtered_batch_is_rendered_on_the_card_in_float32(data, run_folder, tmp_path, capsys):
+    reference = ("--reference", data, "--false-match-rate", "1e-4", "--holdout-share", "0.3")
+    batch = ("--count", "8", "--clusters", "2", "--micro-batch", "8", "--seed", "1", "--no-submit")
+    places = (
+        "--checkpoint",
+        str(run_folder),
+        "--out",
+        str(tmp_path / "batch"),
+        "--store",
+        str(tmp_path / "store"),
+    )
+    with pretend_cuda() as machine:
+        result = output(capsys, "produce", *reference, *batch, *places)
+    assert (result["images"], result["filter"]) == (8, "top-1-similarity")
+    assert (set(machine.convolutions), set(machine.precisions)) == ({"cuda:0"}, {"float32"})
+
+
+def test_an_evaluation_runs_all_its_networks_on_the_card(data, run_folder, capsys, monkeypatch):
+    monkeypatch.setattr(
+        "facechain.gan.metrics.evaluate.measure_speed", lambda *_: []
+    )  # it only renders, for seconds
+    with pretend_cuda() as machine:
+        output(
+            capsys,
+            "evaluate",
+            "--checkpoint",
+            str(run_folder),
+            "--data",
+            data,
+            "--count",
+            "10",
+            "--rounds",
+            "2",
+        )
+    assert (set(machine.convolutions), set(machine.precisions)) == ({"cuda:0"}, {"float32"})
+
+
+def test_a_feature_network_gives_the_same_features_on_a_card():
+    name = "dlib-face"
+    images = made_faces(people=2, per_person=1).images
+    expected = open_network(name).features(images).pooled
+    with pretend_cuda(A100) as machine:
+        found = open_network(name, device=torch.device("cuda", 0)).features(images).pooled
+    assert set(machine.convolutions) == {"cuda:0"}
+    assert found == pytest.approx(expected, abs=1e-4)
+
+
+def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
+    with pretend_cuda(TOO_OLD) as machine:
+        assert run(["generate", "--checkpoint", str(run_folder), "--count", "2", "--out", str(tmp_path)]) == 0
+    assert set(machine.convolutions) == {"cpu"}
+    assert "cannot compute on GPU 0 (CUDA error: no kernel image" in caplog.text
+    assert ("device", "cpu") in read_stages(tmp_path / "stage.json")[-1].details
+    with pretend_cuda(TOO_OLD, A100) as machine:
+        device = open_device("auto", bf16=True)
+    assert (device.torch_device, device.bf16, machine.current) == (torch.device("cuda", 1), True, 1)
+
+
+@pytest.mark.parametrize(
+    "card, device, advice",
+    [
+        (FULL, "auto", "out of memory"),
+        (NEARLY_FULL, "auto", "--micro-batch"),
+        (TOO_OLD, "cuda", "build of PyTorch"),
+    ],
+)
+def test_a_full_or_unusable_card_gives_advice(tmp_path, capsys, card, device, advice):
+    with pretend_cuda(card):
+        assert run(["generate", "--count", "2", "--out", str(tmp_path), "--device", device]) == 5
+    text = capsys.readouterr().err.splitlines()[-1]
+    assert advice in text
+    assert "--device cpu" in text
+
+
+@pytest.fixture
+def joined(monkeypatch):
+    """Make this the process of local rank 1 on a second host. NCCL needs real cards, so its calls are only listed."""
+    calls = []
+    for name, value in {"RANK": "3", "WORLD_SIZE": "4", "LOCAL_RANK": "1"}.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(
+        distributed, "init_process_group", lambda *given, **more: calls.append((*given, more))
+    )
+    monkeypatch.setattr(distributed, "destroy_process_group", lambda: None)
+    return calls
+
+
+def test_each_process_of_torchrun_selects_its_own_card(joined):
+    with pretend_cuda(A100, T4) as machine, open_group(cuda=True) as group:
+        assert machine.current == 1
+        device = open_device("auto", bf16=True, number=group.local_rank)
+    assert joined == [("nccl", {"device_id": device.torch_device})]
+    assert (device.torch_device.index, device.bf16) == (1, False)
+
+
+@pytest.mark.parametrize(
+    "cards, error, text", [((A100,), ConfigError, "no GPU 1"), ((A100, TOO_OLD), DeviceError, "on GPU 1")]
+)
+def test_a_process_of_torchrun_without_a_card_stops_before_it_joins(joined, cards, error, text):
+    with pretend_cuda(*cards), pytest.raises(error, match=text), open_group(cuda=True):
+        pass
+    assert joined == []
