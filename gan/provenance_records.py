@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from ..consensus.audit.model_terms import model_terms
 from ..consensus.base.hashing import ZERO_HASH
 from ..consensus.enums_and_permissions import StageType
 from ..consensus.payloads import (
@@ -155,6 +156,16 @@ def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
     """
     labels = [record.label for record in stages if record.stage_type is kind]
     return labels[-1] if labels else None
+
+
+def training_record(stages: Sequence[StageRecord]) -> StageRecord | None:
+    """Return the record that describes the model, or None if `stages` has none."""
+    return next((record for record in reversed(stages) if record.stage_type is StageType.TRAINING), None)
+
+
+def terms_of(training: StageRecord | None) -> str | None:
+    """Return the terms of use of a model's images, or None if its training record leaves them open."""
+    return None if training is None else model_terms(training.artifact.hex(), dict(training.details))
 
 
 def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:

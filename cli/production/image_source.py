@@ -59,22 +59,21 @@ class SourceOptions:
         """Open the generator or the folder. `is_model_registered` says that the model's stage is on the chain."""
         from ...gan.batch.provenance import declare_model
 
-        choice = self.choice
-        if self.terms is not None and is_model_registered:
+        choice, terms = self.choice, self.terms
+        if terms is not None and is_model_registered:
             raise UsageError("--terms cannot be added to the stage that --model-statement names")
+        source: AnyGenerator | ImageFolder
         if self.images is None:
-            loaded, stages = self._open_generator()
-            source: AnyGenerator | ImageFolder = loaded
-            weights: bytes | None = loaded.digest
+            source, stages = self._open_generator()
+            stages = declare_model(stages, model=self.model, terms=terms, weights=source.digest)
         else:
-            source, stages, weights = (
-                self._open_folder(self.images, is_model_registered=is_model_registered),
-                (),
-                None,
-            )
+            source = self._open_folder(self.images, is_model_registered=is_model_registered)
+            if terms is None and self.model is not None:
+                terms = source.terms
+            stages = declare_model((), model=self.model, terms=terms, weights=None)
         return ImageSource(
             loaded=source,
-            stages=declare_model(stages, model=self.model, terms=self.terms, weights=weights),
+            stages=stages,
             model=self.model,
             micro_batch=choice.micro_batch_for(source.width, source.height, quiet=self.images is not None),
             portraits=choice.portraits(),

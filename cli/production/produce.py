@@ -318,7 +318,9 @@ def _annotator(device: str) -> "Callable[[Path], object]":
     from ...gan.expression.checkpoints import load_classifier
 
     classifier, where = load_classifier(None), open_device(device, bf16=False)
-    return lambda folder: annotate_batch(folder, classifier, where)
+    return lambda folder: {
+        "expression": [image.expression for image in annotate_batch(folder, classifier, where).images]
+    }
 
 
 def _report(

@@ -7,16 +7,17 @@ file has the seed, and neither goes on the chain.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import starmap
 from pathlib import Path
 from typing import Final
 
-from ...consensus.audit.model_terms import CELEBA_GENERATORS, model_terms
+from ...consensus.audit.model_terms import CELEBA_GENERATORS
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ..faces.generation import image_name
 from ..faces.load_generator import DEFAULT_GENERATOR
 from ..faces.metadata_table import FILE_NAME, METADATA_FILE, requested_columns, write_metadata
-from ..provenance_records import StageRecord
+from ..provenance_records import StageRecord, terms_of
 from .folder import IMAGES, EncodedImages
 from .image_folder import ImageFolder
 from .provenance import ProduceOptions
@@ -52,26 +53,28 @@ def write_data_set(
     options: ProduceOptions,
     training: StageRecord | None,
     declared: ImageFolder | None,
+    predicted: Mapping[str, Sequence[object]],
 ) -> None:
     """Write `metadata.jsonl` and `README.md` into a batch folder.
 
     `labels` has each image's cluster, and `training` describes the model. `declared` is the folder from which the
     images were taken, if facechain did not generate them. Its file names stay out of a private batch, because
-    generators often put their seeds or prompts there.
+    generators often put their seeds or prompts there. `predicted` has further columns, which a classifier filled.
     """
     sources = declared.names if declared is not None and options.public else None
 
-    def row(index: int, cluster: int) -> dict[str, object]:
+    def row(place: int, index: int) -> dict[str, object]:
         return {
             FILE_NAME: f"{IMAGES}/{image_name(index)}",
-            "cluster": cluster,
+            "cluster": labels[place],
             **(
                 {} if options.portraits is None else requested_columns(options.seed, index, options.portraits)
             ),
             **({} if sources is None else {"source": sources[index]}),
+            **{name: values[place] for name, values in predicted.items()},
         }
 
-    write_metadata(folder, map(row, encoded.indices, labels))
+    write_metadata(folder, starmap(row, enumerate(encoded.indices)))
     lines = [
         HEADER,
         f"# {len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
@@ -84,15 +87,11 @@ def write_data_set(
         "- `cluster`: its cluster, which the files in `clustering/` describe.",
         *(() if options.portraits is None else REQUESTED_COLUMNS),
         *(() if sources is None else ("- `source`: the name of the file from which it was taken.",)),
+        *(f"- `{name}`: predicted by a classifier, so it may be wrong." for name in predicted),
         "",
         *_audit_lines(encoded.indices[0], is_public=options.public, is_declared=declared is not None),
     ]
     (folder / CARD_FILE).write_text("\n".join(lines) + "\n", encoding="utf-8", newline="\n")
-
-
-def terms_of(training: StageRecord | None) -> str | None:
-    """Return the terms of use of a model's images, or None if its training record leaves them open."""
-    return None if training is None else model_terms(training.artifact.hex(), dict(training.details))
 
 
 def _origin_lines(training: StageRecord | None, *, is_declared: bool) -> Iterator[str]:

@@ -6,6 +6,7 @@ An image's index is its position among the folder's images. Only its pixels are 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path, PurePosixPath
@@ -17,7 +18,9 @@ from ..data.decode_image import decode_image
 from ..data.identities import PeopleRule
 from ..data.ingest_statistics import IngestStatistics
 from ..data.list_files import File, list_files
-from ..errors import DatasetError
+from ..errors import DatasetError, ProducerError
+from ..json_files import read_document
+from ..provenance_records import STAGE_FILE, StageRecord, terms_of, training_record
 from .folder import BATCH_FILE, IMAGES
 
 
@@ -32,6 +35,8 @@ class ImageFolder:
     height: int
     statistics: IngestStatistics
     """The files that were left out."""
+    terms: str | None = None
+    """The terms of use that facechain recorded with these images, if it generated them."""
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS
     """How the release filter decides who is in each of its reference faces."""
 
@@ -42,6 +47,7 @@ def open_image_folder(path: Path) -> ImageFolder:
     Raises:
         DatasetError: there is no image, or the first one cannot be decoded.
     """
+    terms = _recorded_terms(path)
     if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
         path /= IMAGES
     statistics, names, size = IngestStatistics(), [], None
@@ -50,7 +56,18 @@ def open_image_folder(path: Path) -> ImageFolder:
         names.append(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", hint="name a folder or a zip archive of faces")
-    return ImageFolder(path=path, names=tuple(names), width=size[1], height=size[0], statistics=statistics)
+    return ImageFolder(
+        path=path, names=tuple(names), width=size[1], height=size[0], statistics=statistics, terms=terms
+    )
+
+
+def _recorded_terms(path: Path) -> str | None:
+    """Return the terms in a folder of `facechain produce` or `generate`. Another program's files give None."""
+    for name in (BATCH_FILE, STAGE_FILE):
+        with suppress(ProducerError, KeyError, TypeError):
+            stages = (read_document(path / name) or {})["stages"]
+            return terms_of(training_record(tuple(map(StageRecord.from_json, stages))))
+    return None
 
 
 class FolderReader:

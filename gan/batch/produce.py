@@ -28,8 +28,8 @@ from ..clusters.image_features import ClusterBy, open_features
 from ..data.datasets import Pixels
 from ..data.face_framing import SAMPLE_IMAGES
 from ..faces.generation import AnyGenerator, Renderer, image_name, portrait_options_for
-from ..provenance_records import StageRecord, find_label
-from .data_card import terms_of, write_data_set
+from ..provenance_records import StageRecord, find_label, terms_of, training_record
+from .data_card import write_data_set
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
     BatchFacts,
@@ -44,7 +44,7 @@ from .folder import (
 from .image_folder import FolderReader, ImageFolder
 from .image_spool import ImageSpool, chunks, open_spool
 from .imagestore import ImageStore
-from .provenance import ProduceOptions, describe_batch, training_record
+from .provenance import ProduceOptions, describe_batch
 from .release_filter import ReleaseFilter
 from .selection import Progress, Selection, select_images
 
@@ -95,8 +95,9 @@ def produce(
     """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
     If given, `engine` renders, filters and stores the images instead of this process. `annotate` may add
-    off-chain files before the folder gets its final name. `watermarks` embeds a watermark in each image.
-    `mark` then adds signed metadata to each file before it is hashed, so the same seed gives different files.
+    off-chain files before the folder gets its final name, and return a dict of columns for `metadata.jsonl`.
+    `watermarks` embeds a watermark in each image. `mark` then adds signed metadata to each file before it is
+    hashed, so the same seed gives different files.
     `fit_clusters` may lower the number of clusters, once the number of images is known.
     """
     options = _with_defaults(options, loaded)
@@ -117,8 +118,7 @@ def produce(
     with open_spool(out.parent) as spool:
         selection = job.select(engine, spool, fit_clusters)
         with building_folder(out) as folder:
-            batch = job.write(folder, engine, selection)
-            annotate(folder)
+            batch = job.write(folder, engine, selection, annotate)
     return replace(batch, path=out)
 
 
@@ -201,7 +201,9 @@ class _Job:
             self._fit(fit_clusters, len(selection.indices))
         return selection
 
-    def write(self, folder: Path, engine: Engine, selection: Selection) -> ProducedBatch:
+    def write(
+        self, folder: Path, engine: Engine, selection: Selection, annotate: Callable[[Path], object]
+    ) -> ProducedBatch:
         """Cluster the images, and write all files of the batch into `folder`.
 
         To save time, the images are encoded while they are clustered, unless small clusters may be withheld.
@@ -220,8 +222,15 @@ class _Job:
         write_records(folder, encoded, labels=labels, facts=self._facts(encoded, selection, clustering))
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
+        columns = annotate(folder)
         write_data_set(
-            folder, encoded, labels=labels, options=options, training=training, declared=self.declared
+            folder,
+            encoded,
+            labels=labels,
+            options=options,
+            training=training,
+            declared=self.declared,
+            predicted=columns if isinstance(columns, dict) else {},
         )
         return ProducedBatch(
             path=folder,

@@ -20,7 +20,7 @@ from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..errors import ConfigError
 from ..faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, WrittenImages
 from ..faces.portrait_options import PortraitOptions
-from ..provenance_records import StageRecord, extend, find_label, make_details, make_record
+from ..provenance_records import StageRecord, extend, find_label, make_details, make_record, training_record
 from .folder import EncodedImages
 from .image_folder import ImageFolder
 from .release_filter import ReleaseFilter
@@ -125,11 +125,6 @@ def _rendering_facts(
         **computed_by,
         **({} if portraits is None else portraits.details()),
     }
-
-
-def training_record(stages: tuple[StageRecord, ...]) -> StageRecord | None:
-    """Return the record that describes the model, or None if `stages` has none."""
-    return next((record for record in reversed(stages) if record.stage_type is StageType.TRAINING), None)
 
 
 def declare_model(

@@ -59,6 +59,8 @@ def test_a_batch_is_produced_with_its_expressions(
     assert result.exit_code == 0, (result.output, result.exception)
     table = read_annotation(out)
     assert table.classifier == load_classifier(None).digest
+    rows = map(json.loads, (out / "metadata.jsonl").read_text().splitlines())
+    assert [row["expression"] for row in rows] == [image.expression for image in table.images]
     records = json.loads((out / "manifest.json").read_text())["objects"]
     assert [image.file_hash.hex() for image in table.images] == [item["name"] for item in records]
     assert [image.name for image in table.images] == sorted(path.name for path in (out / "images").iterdir())
