@@ -46,7 +46,7 @@ install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
 
-demo: $(VENV)/.producer ## a network of four nodes, a producer and an audit on this machine (at most 2 minutes)
+demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine (at most 2 minutes)
 	@$(BIN)/facechain demo $(ARGS)
 
 test: $(VENV)/.dev ## all tests, on all cores (10 to 15 minutes on two)
@@ -185,18 +185,18 @@ $(VENV)/bin/python:
 PIP := PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt $(BIN)/python -m pip
 
 define install
-	@echo 'make: installing facechain-node[$(1)] into $(VENV); the first time this takes minutes (torch is large)' >&2
+	@echo 'make: installing facechain-node[$(1)] into $(VENV); the first time this takes $(if $(findstring producer,$(1)),minutes (torch is large),about a minute)' >&2
 	@$(PIP) install --progress-bar off --no-compile $(PIP_ARGS) -e '.[$(1)]' \
 	  | sed -u -n 's/^Collecting /  resolving /p; s/^Installing collected.*/  unpacking (this is the slow part)/p; s/^Successfully installed.*/  installed/p' >&2
 endef
 
-$(VENV)/.producer: pyproject.toml constraints.txt | $(VENV)/bin/python
-	$(call install,producer)
+$(VENV)/.generate: pyproject.toml constraints.txt | $(VENV)/bin/python
+	$(call install,generate)
 	@touch $@
 
 $(VENV)/.dev: pyproject.toml constraints.txt | $(VENV)/bin/python
 	$(call install,producer$(comma)dev)
-	@touch $(VENV)/.producer $@
+	@touch $(VENV)/.generate $@
 
 # Alone, so that what cannot be installed any more can be renewed.
 $(BIN)/uv: | $(VENV)/bin/python

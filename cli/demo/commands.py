@@ -18,7 +18,7 @@ from ..testnet.process import interrupt_on_termination, uninterrupted
 if TYPE_CHECKING:
     from .steps import Demonstration
 
-NEEDED: Final = ("torch", "sklearn", "fsspec")
+NEEDED: Final = ("sklearn", "matplotlib", "safetensors", "fsspec")
 SHEET: Final = Path("demo-out/contact-sheet.png")
 
 
@@ -29,7 +29,7 @@ def demo(*, sheet: Path, keep: bool) -> None:
     """Run a network, register synthetic faces and audit them, in one go.
 
     The demo starts three validators and a miner. It generates and registers 1,000 faces, audits four images,
-    kills a validator and lets it catch up. It takes about half a minute. The last line of its output is a
+    kills a validator and lets it catch up. It takes about a minute. The last line of its output is a
     JSON summary.
     """
     from .steps import Demonstration

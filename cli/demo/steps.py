@@ -32,6 +32,7 @@ from .sample_images import (
 )
 
 NODES: Final = 4
+GENERATOR: Final = "portraits"
 IMAGES: Final = 1_000
 CLUSTERS: Final = 125
 BLOCKS_WHILE_DOWN: Final = 3
@@ -149,9 +150,10 @@ class Demonstration:
 
     def _produce(self) -> None:
         miner, *_ = self.network.nodes
-        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the built-in generator")
+        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
         done = self._command(
-            *("produce", "--count", str(IMAGES), "--clusters", str(CLUSTERS), "--out", str(self._batch)),
+            *("produce", "--generator", GENERATOR, "--count", str(IMAGES), "--clusters", str(CLUSTERS)),
+            *("--out", str(self._batch)),
             *("--key", PRODUCER, "--data-dir", str(self.network.record.wallet.root), "--api", str(miner.url)),
             *("--wait", "1", "--json"),
             seconds=PRODUCE_SECONDS,
