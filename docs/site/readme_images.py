@@ -24,6 +24,8 @@ from facechain.media.anonymization import ALIGNED, anonymize_image
 IMAGES: Final = Path(__file__).parents[1] / "img"
 SEED: Final = "readme"
 FACES: Final = 24
+GENERATORS: Final = {"anonymized": "celeba-32"}
+"""The images that do not show portraits. The anonymiser needs CelebA's framing to work without a detector."""
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome")
 
 
@@ -45,8 +47,8 @@ def grid(images: Sequence[Image.Image], *, columns: int, side: int, gap: int = 4
 
 
 def generated(faces: Sequence[Image.Image], _work: Path) -> Image.Image:
-    """Return the first faces of the built-in generator, at twice their size."""
-    return grid(faces, columns=12, side=64)
+    """Return the first faces of the generator `portraits`, in their order and at their own size."""
+    return grid(faces, columns=8, side=faces[0].width)
 
 
 def anonymized(faces: Sequence[Image.Image], work: Path) -> Image.Image:
@@ -120,9 +122,12 @@ def main(names: Sequence[str]) -> None:
         sys.exit(f"There is no image {', '.join(sorted(unknown))}. Choose from {', '.join(MAKERS)}.")
     with TemporaryDirectory(prefix="facechain-images-") as folder:
         work = Path(folder)
-        facechain("generate", f"--count={FACES}", f"--seed={SEED}", "--out", work / "generated")
-        faces = [Image.open(file).convert("RGB") for file in sorted((work / "generated").glob("*.png"))]
         for name in names:
+            generator, out = GENERATORS.get(name, "portraits"), work / f"faces-{name}"
+            facechain(
+                "generate", f"--generator={generator}", f"--count={FACES}", f"--seed={SEED}", "--out", out
+            )
+            faces = [Image.open(file).convert("RGB") for file in sorted(out.glob("*.png"))]
             MAKERS[name](faces, work).save(IMAGES / f"readme-{name}.webp", quality=88, method=6)
 
 
