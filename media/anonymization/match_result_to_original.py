@@ -42,7 +42,7 @@ EDITED_SHARE_MAX: Final = 0.25
 A person may have edited the file to cover a missed face, for example.
 """
 DETAIL_SIDE: Final = 32
-SAME_DETAIL: Final = 0.8
+SAME_DETAIL: Final = 0.75
 """A hidden area shows its original again if their details, in a copy of `DETAIL_SIDE` pixels, correlate this well."""
 
 

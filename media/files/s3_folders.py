@@ -119,6 +119,8 @@ class S3Source:
         self._skipped = skip.prefix if skip and skip.bucket == path.bucket else None
         self.sizes: dict[str, int] = {}
         """The size in bytes of each file in `names`."""
+        self.names: tuple[str, ...] = ()
+        self.litter: tuple[str, ...] = ()
         self.refresh()
         if path.key and not self.sizes:
             parent = S3Path(bucket=path.bucket, key=path.key.rpartition("/")[0])

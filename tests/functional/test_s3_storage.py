@@ -28,6 +28,7 @@ from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.commands import failure, output
 from support.live import TOKEN, live_node
 from support.marking import marker
+from support.output_folder import write_decisions
 from support.photographs import file_of, scene
 from support.pictures import describe, make_picture
 from support.s3_server import environment, s3_server
@@ -295,14 +296,40 @@ def test_photographs_are_anonymised_from_and_to_s3_and_a_second_run_continues(s3
     assert "No such bucket" in failure(capsys, "anonymize", "s3://typo/a", "--out", out, "--aligned")[1]
 
 
+def test_results_have_media_types_and_old_versions_and_changes_are_warned_of(s3, tmp_path):
+    s3.mkdir("versioned")
+    s3.call_s3("put_bucket_versioning", Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+    photo, out = tmp_path / "a.png", "s3://versioned/public"
+    photo.write_bytes(file_of(scene(64, 64)))
+    assert anonymize_files(photo, out, ALIGNED).warnings == ()
+    types = [
+        s3.info(f"{out}/{name}")["ContentType"]
+        for name in ("a.png", "anonymization.json", "contact-sheet.html")
+    ]
+    assert types == ["image/png", "application/json", "text/html"]
+    decisions = write_decisions(
+        tmp_path / "decisions.json", "a.png", {"boxes": [{"box": [0, 0, 9, 9], "action": "fill"}]}
+    )
+    (warning,) = anonymize_files(photo, out, ALIGNED, decisions=decisions).warnings
+    assert f"an earlier {out}/a.png can still be read" in warning
+    for name in ("a.png", "late.png"):
+        s3.pipe_file(f"{out}/{name}", photo.read_bytes())
+    report = anonymize_files(photo, out, ALIGNED)
+    assert (report.folder.changed, report.folder.other_files, len(report.failed)) == (
+        ("a.png",),
+        ("late.png",),
+        2,
+    )
+
+
 def test_no_result_is_in_s3_before_it_is_listed_there(s3, url, tmp_path, monkeypatch):
     write, checked = S3Client.write, []
 
-    def check_and_write(client, file, data):
+    def check_and_write(client, file, data, *others):
         if file.name.endswith(".png"):
             listings = (s3.cat_file(f"{url}/{name}") for name in ("anonymization.json", "contact-sheet.html"))
             checked.append(all(file.name.encode() in listing for listing in listings))
-        write(client, file, data)
+        return write(client, file, data, *others)
 
     monkeypatch.setattr(S3Client, "write", check_and_write)
     for number in range(3):

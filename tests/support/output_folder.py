@@ -16,7 +16,7 @@ def photograph(seed=0):
     """Return an image whose faces and tag have a pattern that no new face or cover repeats."""
     image, rng = scene(140, 100, (20, 20, 40), (90, 20, 40)), np.random.default_rng(seed)
     is_skin = (image == SKIN).all(axis=2)
-    image[is_skin] ^= rng.integers(0, 64, (is_skin.sum(), 1), np.uint8)
+    image[is_skin] ^= rng.integers(0, 64, (is_skin.sum(), 1), np.uint8) * np.uint8([1, 0, 1])
     image[TAG[1] : TAG[3], TAG[0] : TAG[2]] = rng.integers(0, 256, (16, 60, 1), np.uint8)
     return image
 

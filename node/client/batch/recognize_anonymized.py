@@ -85,7 +85,9 @@ def select_anonymized(
         details = record.details(frozenset(image.file_hash for image in group))
         reviews = {image.pixel_hash: results[image.file_hash].review for image in group}
         used = (results[image.file_hash].method for image in group)
-        counts = Counter((method.weights, method.stand_ins) for method in used)
+        counts: Counter[tuple[bytes | None, str | None]] = Counter(
+            (method.weights, method.stand_ins) for method in used
+        )
         details += tuple(review_details(reviews).items())
         stages.append(_covers_stage(details) if group[0].has_covered_faces else _stage(path, counts, details))
     methods = [results[image.file_hash].method for image in images]
