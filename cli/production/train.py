@@ -182,7 +182,7 @@ def train(
     """Train a generator on real faces.
 
     Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
-    then continues exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
+    then continues, on a CPU exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
     """
     from ...gan.model.config import override
     from ...gan.training.resumed_settings import read_resumed_settings
