@@ -1,18 +1,27 @@
 """`facechain evaluate` measures a generator's image quality and speed, with confidence intervals."""
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from ..common.generator_choice import generator_name_options, named_generator
 from ..common.generator_options import (
-    checkpoint_option,
     device_option,
     evaluation_holdout_option,
     load_faces,
     resnet_weights_option,
 )
-from ..common.options import LongNameOption, examples, file_option, folder_option, json_option, path_option
+from ..common.options import (
+    LongNameOption,
+    add_options,
+    examples,
+    file_option,
+    folder_option,
+    json_option,
+    path_option,
+)
 from ..common.output import emit, say
 from ..common.progress import bars
 
@@ -22,6 +31,10 @@ if TYPE_CHECKING:
 NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2")
 
 
+def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
+    return add_options(command, *generator_name_options("celeba-32"))
+
+
 @click.command(
     epilog=examples(
         "facechain evaluate --data faces.zip --count 5000",
@@ -29,7 +42,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
         "facechain evaluate --checkpoint run/ --data faces.zip --network inception --inception-weights pt_inception.pth",
     )
 )
-@checkpoint_option
+@_generator_options
 @path_option(
     "--data",
     exists=True,
@@ -81,6 +94,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
 @json_option
 def evaluate(
     *,
+    generator: str | None,
     checkpoint: Path | None,
     data: Path,
     count: int,
@@ -105,7 +119,7 @@ def evaluate(
     same figures for real training faces are printed for comparison.
     """
     from ...gan.device import open_device
-    from ...gan.faces.load_generator import open_generator
+    from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
     from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
@@ -119,8 +133,8 @@ def evaluate(
         open_network(name, **files, dinov2_weights=dinov2_weights, device=where.torch_device)
         for name in asked
     ]
-    loaded, stages = open_generator(checkpoint)
-    faces = load_faces(data, loaded.config.generator.resolution, people=loaded.config.people)
+    loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
+    faces = load_faces(data, loaded.width, people=loaded.people)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(

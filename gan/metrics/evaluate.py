@@ -15,9 +15,10 @@ from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.decode_image import RESIZER
 from ..device import Device, full_precision
 from ..errors import CheckpointError, DatasetError
-from ..faces.generation import Renderer
+from ..faces.generation import AnyGenerator
+from ..faces.onnx_generator import OnnxGenerator
 from ..json_files import canonical_json
-from ..model.checkpoints import LoadedGenerator, load_state, newest_state, state_tensors
+from ..model.checkpoints import load_state, newest_state, state_tensors
 from ..model.config import LossKind, from_json
 from ..model.networks import make_discriminator
 from ..plots import histogram_comparison, roc_curve
@@ -28,6 +29,7 @@ from .feature_metrics import Sample, compare, inception_score
 from .pixel_statistics import compare_pairs, compare_statistics
 from .png_timing import CodecTimes, measure_codec
 from .record_run_quality import evenly_spaced
+from .rendering import open_renderer
 from .results_and_intervals import MetricResult
 from .speed import Speed, measure_speed
 
@@ -83,7 +85,7 @@ class Evaluation:
 
 
 def evaluate(
-    loaded: LoadedGenerator,
+    loaded: AnyGenerator,
     faces: FaceSet,
     networks: Sequence[FeatureNetwork],
     *,
@@ -101,7 +103,7 @@ def evaluate(
     training, held_out = _split(faces, loaded, options)
     unseen, seen = _at_most(held_out.images, options.count), _at_most(training.images, options.count)
     seed = hashlib.sha256(SEED_LABEL + options.seed.to_bytes(8, "big")).digest()
-    renderer = Renderer(loaded, seed=seed, device=device)
+    renderer = open_renderer(loaded, device, seed=seed)
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.count))])
     measures: list[MetricResult] = []
     for network in networks:
@@ -156,15 +158,17 @@ def evaluation_record(
     )
 
 
-def _split(faces: FaceSet, loaded: LoadedGenerator, options: EvaluationOptions) -> tuple[FaceSet, FaceSet]:
-    side = loaded.config.generator.resolution
+def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> tuple[FaceSet, FaceSet]:
+    side = loaded.width
+    if loaded.height != side:
+        raise CheckpointError(
+            f"only square images can be evaluated, and {loaded.path} makes {side}x{loaded.height}"
+        )
     if faces.resolution != side:
         raise DatasetError(
             f"the faces have another size than the generator's: {faces.resolution} pixels instead of {side}"
         )
-    training, held_out = split_by_identity(
-        faces.named_by(loaded.config.people), holdout_share=options.holdout_share
-    )
+    training, held_out = split_by_identity(faces.named_by(loaded.people), holdout_share=options.holdout_share)
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(
@@ -201,8 +205,10 @@ def _in_space(
 
 
 def _judge(
-    loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: Device
+    loaded: AnyGenerator, generated: Pixels, unseen: Pixels, device: Device
 ) -> DiscriminatorMetrics | None:
+    if isinstance(loaded, OnnxGenerator):
+        return None
     path = newest_state(loaded.path.parent)
     if path is None or loaded.config.adapt:
         return None
@@ -221,12 +227,14 @@ def _judge(
 
 
 def _facts(
-    loaded: LoadedGenerator, faces: FaceSet, options: EvaluationOptions, device: Device
+    loaded: AnyGenerator, faces: FaceSet, options: EvaluationOptions, device: Device
 ) -> dict[str, object]:
+    training: dict[str, object] = {}
+    if not isinstance(loaded, OnnxGenerator):
+        training = {"images_seen": loaded.images_seen, "preset": loaded.config.preset}
     return {
         "generator_sha256": loaded.digest.hex(),
-        "images_seen": loaded.images_seen,
-        "preset": loaded.config.preset,
+        **training,
         "data_sha256": faces.digest,
         "split": f"held-out people, share {options.holdout_share}",
         "resizer": RESIZER,

@@ -11,12 +11,12 @@ from ...consensus.enums_and_permissions import StageType
 from ..data.datasets import Pixels
 from ..data.decode_image import RESIZER
 from ..errors import DatasetError
-from ..faces.generation import Renderer
-from ..model.checkpoints import GENERATOR_FILE, load_generator
+from ..faces.load_generator import open_any_generator
 from ..provenance_records import STAGE_FILE, find_label, make_record, read_stages, write_stages
 from ..training.train_generator import TrainingRun
 from .frechet import METRIC, extract_features, frechet_distance, open_extractor
 from .frechet import RESIZER as FEATURE_RESIZER
+from .rendering import open_renderer
 
 EVALUATION_SEED = hashlib.sha256(b"facechain/evaluation").digest()
 
@@ -37,8 +37,8 @@ def assess_run(
         raise DatasetError(
             f"too few faces to evaluate with: {count} are requested, but only {least} available"
         )
-    loaded = load_generator(run.folder / GENERATOR_FILE)
-    renderer = Renderer(loaded, seed=EVALUATION_SEED, device=run.trainer.device)
+    loaded, _ = open_any_generator(run.folder / run.result_file)
+    renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])
     extractor = open_extractor(run.trainer.device.torch_device)
 

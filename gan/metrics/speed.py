@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from statistics import median
 
 from ..device import Device
-from ..faces.generation import Renderer
-from ..model.checkpoints import LoadedGenerator
+from ..faces.generation import AnyGenerator, default_micro_batch
+from ..faces.onnx_generator import OnnxGenerator
+from .rendering import open_renderer
 
 SIZES = (1, 8, 64, 256)
 CALLS = 5
@@ -24,11 +25,16 @@ class Speed:
     images_per_second: float
 
 
-def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
-    """Measure a generator's latency and throughput, once for each number of images per call in `SIZES`."""
-    speeds = []
-    for size in SIZES:
-        renderer = Renderer(loaded, seed=bytes(32), device=device, micro_batch=size)
+def measure_speed(loaded: AnyGenerator, device: Device) -> list[Speed]:
+    """Measure a generator's latency and throughput, once for each number of images per call in `SIZES`.
+
+    An ONNX generator, whose images may be large, is measured only up to its default micro-batch.
+    """
+    speeds, most = [], max(SIZES)
+    if isinstance(loaded, OnnxGenerator):
+        most = default_micro_batch(loaded.width, loaded.height)
+    for size in (size for size in SIZES if size <= most):
+        renderer = open_renderer(loaded, device, seed=bytes(32), micro_batch=size)
         renderer.render_micro_batch(0)
         seconds = []
         for number in range(1, CALLS + 1):

@@ -1,18 +1,25 @@
 """The commands of a producer on the stand-in for NVIDIA GPUs, and the choice of a device."""
 
+from contextlib import closing
+from dataclasses import replace
+
 import numpy as np
 import pytest
 import torch
 from torch import distributed
 
 from facechain.cli.main import run
+from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import DeviceError, open_device
 from facechain.gan.errors import ConfigError
 from facechain.gan.metrics.extractors import open_network
+from facechain.gan.portrait_training.run import PortraitRun, open_labels
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.distributed import open_group
 from support.commands import output
-from support.faces import made_faces, write_zip
+from support.faces import made_faces, write_folder, write_zip
+from support.onnx_generators import write_generator
+from support.portrait_training import SMALL, detector_for, skin_coloured_faces
 from support.pretend_cuda import A100, FULL, NEARLY_FULL, T4, TOO_OLD, pretend_cuda
 
 MISTAKES = {
@@ -84,6 +91,29 @@ def test_an_evaluation_runs_all_its_networks_on_the_card(data, run_folder, capsy
             "2",
         )
     assert (set(machine.convolutions), set(machine.precisions)) == ({"cuda:0"}, {"float32"})
+
+
+def test_an_onnx_generator_is_evaluated_although_only_torch_can_use_the_card(data, tmp_path, capsys):
+    generator = str(write_generator(tmp_path / "generator.onnx", side=16))
+    with pretend_cuda():
+        result = output(
+            capsys, "evaluate", "--checkpoint", generator, "--data", data, "--count", "10", "--no-distances"
+        )
+    assert [speed["batch"] for speed in result["speed"]] == [1, 8, 64]
+
+
+def test_portraits_are_labelled_trained_and_exported_on_the_card(tmp_path):
+    data = write_folder(skin_coloured_faces(30), tmp_path / "faces")
+    faces, config = open_dataset(data, resolution=128), replace(SMALL, total_images=8)
+    with pretend_cuda(T4) as machine:
+        device = open_device("cuda", bf16=config.bf16)
+        labels = open_labels(tmp_path / "run", data, faces, detector_for, device=device)
+        training = PortraitRun(
+            tmp_path / "run", faces=faces, labels=labels, config=config, device=device, holdout_share=0.4
+        )
+        with closing(training):
+            assert training.run().generator.name == "generator.onnx"
+    assert machine.convolutions.most_common(1)[0][0] == "cuda:0"
 
 
 def test_a_feature_network_gives_the_same_features_on_a_card():
