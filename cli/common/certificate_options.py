@@ -59,7 +59,8 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
         click.option(
             "--time-stamp",
             metavar="URL",
-            help="URL of an RFC 3161 authority that time-stamps each manifest.  [default: no time stamp]",
+            help="URL of an RFC 3161 authority that time-stamps each manifest. Name several, in quotes and "
+            "separated by spaces, and the next is asked if one fails.  [default: no time stamp]",
         ),
     )
 

@@ -72,5 +72,9 @@ def check(*, file: Path, as_json: bool) -> None:
     }
     shown = {**content, "issuers": ", ".join(content["issuers"]) or "not in the file"}
     emit(
-        content, as_json=as_json, lines=facts((name.replace("_", " "), text) for name, text in shown.items())
+        content | {"warnings": list(certificates.warnings)},
+        as_json=as_json,
+        lines=facts((name.replace("_", " "), text) for name, text in shown.items()),
     )
+    for text in certificates.warnings:
+        say(f"warning: {text}")

@@ -104,6 +104,22 @@ class Certificates:
             else f"{_validity(first, 'issuer')}, in the chain of {self.name}"
         )
 
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Sentences on what C2PA allows in the signer's certificate, but some readers do not."""
+        if self.own.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME):
+            return ()
+        text = (
+            f"the certificate of {self.name} names no organisation (O=) in its subject, so C2PA readers in wide use "
+            "will call its signatures invalid; ask its issuer for a certificate that names one"
+        )
+        return (text,)
+
+    def log_warnings(self) -> None:
+        """Log `warnings`, at most once a day."""
+        for text in self.warnings:
+            log_daily(logging.WARNING, text, about=self.chain)
+
     def remind_of_expiry(self) -> None:
         """Log once a day that the chain expires soon, or as an error that it has expired."""
         if self.expires_soon:

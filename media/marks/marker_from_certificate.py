@@ -38,7 +38,8 @@ def open_marker(
         key: a PEM file with the private key; None if `sign_command` signs instead.
         sign_command: a program and its arguments. It reads bytes on standard input and writes their
             signature.
-        time_stamp_url: the RFC 3161 authority that time-stamps each signature.
+        time_stamp_url: the RFC 3161 authority that time-stamps each signature. If several are separated by
+            spaces, the next is asked when one fails.
         origin: the network, author and generator to name in manifests.
         watermarks: the kind of watermark; facechain's own by default.
         options: the declared source type, and whether prompts are removed.

@@ -22,7 +22,7 @@ from .c2pa_reader import open_context, read_store
 from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
 from .signatures.finish_manifest import finish_manifest
 from .signatures.sign_command import run_sign_command, split_command
-from .signatures.time_stamps import TimeStampAuthority
+from .signatures.time_stamps import TimeStampAuthorities
 
 
 class Signer:
@@ -49,7 +49,7 @@ class Signer:
         self._command = command
         self._key = _load_key(key)
         self._renewed = renewed
-        self._authority = None if time_stamp_url is None else TimeStampAuthority(time_stamp_url)
+        self._authority = None if time_stamp_url is None else TimeStampAuthorities(time_stamp_url)
         self._context = open_context()
         self._lock = threading.Lock()
 
@@ -85,6 +85,7 @@ class Signer:
                 # The previous native signer is not closed, because another thread may still be using it.
                 self._native = _draft_signer(certificates, key, self.time_stamp_url)
                 self.certificates, self._key = certificates, _load_key(key)
+                certificates.log_warnings()
                 self._command = self._command and CommandKey(self._command.command, certificates)
             check_not_expired(self.certificates.own)
             self.certificates.remind_of_expiry()
@@ -121,6 +122,7 @@ def open_signer(
     run to make each signature. `renewed` is called before each signature, and returns the certificates and key
     to use from then on, or None to keep the present ones.
     """
+    certificates.log_warnings()
     external = None if key is not None else CommandKey(command, certificates)
     with _draft_signer(certificates, key, time_stamp_url) as native:
         yield Signer(

@@ -39,6 +39,7 @@ from .value_types import (
     PATTERN,
     PINNED,
     URL,
+    URLS,
     Endpoint,
     PeerPattern,
     PinnedBlock,
@@ -203,7 +204,9 @@ class NodeConfig:
         "a program that signs marked images, for example in an HSM; replaces mark_certificate_key",
     )
     mark_time_stamp: str = _setting(
-        "", URL, "the RFC 3161 authority that time-stamps each marked image; if empty, none does"
+        "",
+        URLS,
+        "the RFC 3161 authority that time-stamps each marked image, and any to ask if it fails; if empty, none does",
     )
     detector_url: str = _setting(
         "", URL, "the node's public address, which its signed detection results state"

@@ -58,14 +58,21 @@ class CertificateWatch:
     """
 
     def __init__(
-        self, chain: Path | None, find_files: Callable[[], CertificateFiles | None], failure: str
+        self,
+        chain: Path | None,
+        find_files: Callable[[], CertificateFiles | None],
+        failure: str,
+        *,
+        signs_manifests: bool = False,
     ) -> None:
         """Prepare to monitor the certificate chain in the PEM file `chain`.
 
         `find_files` returns the certificate's files, or None while there is no certificate. `failure` starts
-        the log message about an unusable certificate, as in "this node cannot mark images".
+        the log message about an unusable certificate, as in "this node cannot mark images". With
+        `signs_manifests`, the log also warns of what some C2PA readers reject.
         """
         self._chain, self._find_files, self._failure = chain, find_files, failure
+        self._signs_manifests = signs_manifests
         self._files: CertificateFiles | None = None
         self._in_use: Certificates | None = None
         self._lock = threading.Lock()
@@ -77,6 +84,7 @@ class CertificateWatch:
             config.certificate_files[0],
             lambda: certificate_files(config) if has_certificate(config) else None,
             "this node cannot mark images",
+            signs_manifests=True,
         )
 
     @classmethod
@@ -117,4 +125,6 @@ class CertificateWatch:
         elif (renewed := self._files.read_if_renewed()) is not None:
             self._in_use, _ = renewed
         self._in_use.remind_of_expiry()
+        if self._signs_manifests:
+            self._in_use.log_warnings()
         return self._in_use.first_to_expire.not_valid_after_utc.timestamp()

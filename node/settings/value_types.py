@@ -246,6 +246,10 @@ PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed("an address, a network or a node key of 64 hex digits", PeerPattern.parse)
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin)
 URL: Final = parsed("an http or https URL", _web_address)
+URLS: Final = parsed(
+    "an http or https URL, or several separated by spaces",
+    lambda text: " ".join(map(_web_address, text.split())),
+)
 COMMAND: Final = parsed("a program and its arguments, quoted as in a shell", _command)
 BUCKET: Final = parsed("a URL such as s3://bucket/prefix", _bucket)
 CHAINWORK: Final = SettingType(

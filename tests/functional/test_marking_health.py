@@ -160,3 +160,8 @@ async def test_the_route_signs_with_a_certificate_whose_key_is_in_the_hsm(tmp_pa
         monkeypatch.setenv("HSM_PIN", "0000")
         assert (await node.post(number=2))["code"] == "signing-failed"
     assert "CKR_PIN_INCORRECT" in caplog.text
+
+
+async def test_a_starting_node_warns_of_a_certificate_without_an_organisation(tmp_path, caplog):
+    async with marking_node(settings(tmp_path, issued("CN=Generator"))):
+        await until(lambda: "will call its signatures invalid" in caplog.text)

@@ -127,7 +127,13 @@ class _Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.asked.append(body)
         content = b"" if self.server.answer is None else self.server.answer(body)
-        self.send_response(200 if content else 404)
+        if isinstance(content, tuple):  # a status and its headers
+            self.send_response(content[0])
+            for header in content[1].items():
+                self.send_header(*header)
+            content = b""
+        else:
+            self.send_response(200 if content else 404)
         self.send_header("Content-Type", "application/timestamp-reply")
         self.send_header("Content-Length", str(len(content)))
         self.end_headers()

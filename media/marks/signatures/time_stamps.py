@@ -1,4 +1,4 @@
-"""Requests time stamps from an RFC 3161 authority over HTTP.
+"""Requests time stamps from RFC 3161 authorities over HTTP.
 
 The C2PA library verifies each token when the finished manifest is read back.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import http.client
+import math
 import secrets
 import time
 import urllib.request
@@ -20,8 +21,14 @@ ANSWER_SECONDS: Final = 10.0
 """How long a time stamp authority may stay silent before the request fails."""
 PAUSE_SECONDS: Final = 5.0
 """After a time stamp request has timed out, further requests fail at once for this long, instead of each waiting."""
+DEMOTED_SECONDS: Final = 60.0
+"""After that pause, a silent authority is for this long asked only if all others fail."""
+FIRST_RETRY_SECONDS: Final = 0.2
+"""The wait before busy authorities are asked again. It doubles each time."""
+BUSY_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 ANSWER_BYTES_MAX: Final = 2**16
 
+_HINT: Final = "try again later, or name another authority"
 _SEQUENCE: Final = 0x30
 _VERSION: Final = bytes.fromhex("020101")
 _SHA256: Final = bytes.fromhex("300d06096086480165030402010500")
@@ -32,6 +39,51 @@ _GRANTED: Final = (bytes.fromhex("020100"), bytes.fromhex("020101"))
 
 class TimeStampError(SigningError):
     """The time stamp authority cannot be reached, or did not answer with a valid time stamp."""
+
+
+class AuthorityBusyError(TimeStampError):
+    """The time stamp authority failed in a way that may pass soon. `wait_seconds` is its `Retry-After`, or 0."""
+
+    wait_seconds: float = 0.0
+
+
+class TimeStampAuthorities:
+    """Gets time stamps from the first of several authorities that gives one. Several threads may share it."""
+
+    def __init__(self, urls: str) -> None:
+        """Use the authorities at `urls`, which are separated by spaces. Raise MarkError if one is invalid."""
+        self._authorities = [TimeStampAuthority(url) for url in urls.split() or [urls]]
+
+    def stamp(self, message: bytes) -> bytes:
+        """Return a time stamp token for `message`, in DER. Raise TimeStampError if no authority gives one.
+
+        Each authority is asked once. Those that were busy are then asked again, until `ANSWER_SECONDS` have passed.
+        """
+        deadline, pause = time.monotonic() + ANSWER_SECONDS, FIRST_RETRY_SECONDS
+        due = dict.fromkeys(sorted(self._authorities, key=lambda item: item.was_silent), 0.0)
+        errors: dict[TimeStampAuthority, TimeStampError] = {}
+        while due:
+            authority = min(due, key=due.__getitem__)
+            start, seconds = max(due.pop(authority), time.monotonic()), ANSWER_SECONDS
+            if authority in errors:
+                if (seconds := deadline - start) < FIRST_RETRY_SECONDS:
+                    break
+                time.sleep(max(0.0, start - time.monotonic()))
+                pause *= 2
+            try:
+                return authority.stamp(message, timeout_seconds=seconds)
+            except TimeStampError as error:
+                errors[authority] = error
+                if isinstance(error, AuthorityBusyError):
+                    # The random share keeps threads that were refused together from returning together.
+                    wait = max(error.wait_seconds, pause * (0.5 + secrets.randbelow(100) / 200))
+                    due[authority] = time.monotonic() + wait
+        raise TimeStampError("; ".join(error.message for error in errors.values()), hint=_HINT)
+
+    def error(self, reason: str) -> TimeStampError:
+        """Return an error that reads "the time stamp authority URL or URL `reason`"."""
+        names = " or ".join(item.name for item in self._authorities)
+        return TimeStampError(f"the time stamp authority {names} {reason}", hint=_HINT)
 
 
 class TimeStampAuthority:
@@ -50,26 +102,39 @@ class TimeStampAuthority:
         if parts.username is not None:
             login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
             self._headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
-        self._paused_until = 0.0
+        self._paused_until = -math.inf
 
-    def stamp(self, message: bytes) -> bytes:
-        """Return the authority's time stamp token for `message`, in DER. Raise TimeStampError if there is none."""
+    @property
+    def name(self) -> str:
+        """The authority's URL, without any password and query."""
+        return self._url.partition("?")[0]
+
+    @property
+    def was_silent(self) -> bool:
+        """Whether a request has timed out lately."""
+        return time.monotonic() < self._paused_until + DEMOTED_SECONDS
+
+    def stamp(self, message: bytes, *, timeout_seconds: float | None = None) -> bytes:
+        """Ask once for a time stamp token for `message`, and return it in DER. Raise TimeStampError if there is none."""
         imprint = _der(_SEQUENCE, _SHA256 + _der(0x04, hashlib.sha256(message).digest()))
         nonce = _der(0x02, b"\x01" + secrets.token_bytes(7))
-        answer = self._post(_der(_SEQUENCE, _VERSION + imprint + nonce + _WITH_CERTIFICATES))
+        query = _der(_SEQUENCE, _VERSION + imprint + nonce + _WITH_CERTIFICATES)
+        answer = self._post(query, timeout_seconds or ANSWER_SECONDS)
         status, token = _split_der(_split_der(answer)[0])
         if not status.startswith(_GRANTED) or nonce not in token:
             raise self.error("did not answer with a time stamp for this request")
         return token
 
     def error(self, reason: str) -> TimeStampError:
-        """Return an error that reads "the time stamp authority URL `reason`". The URL omits any password and query."""
-        return TimeStampError(
-            f"the time stamp authority {self._url.partition('?')[0]} {reason}",
-            hint="try again later, or name another authority",
-        )
+        """Return an error that reads "the time stamp authority URL `reason`"."""
+        return TimeStampError(f"the time stamp authority {self.name} {reason}", hint=_HINT)
 
-    def _post(self, query: bytes) -> bytes:
+    def _busy(self, reason: str, retry_after: str = "") -> AuthorityBusyError:
+        error = AuthorityBusyError(self.error(reason).message, hint=_HINT)
+        error.wait_seconds = float(retry_after) if retry_after.isdecimal() else 0.0
+        return error
+
+    def _post(self, query: bytes, timeout_seconds: float) -> bytes:
         silence = f"did not answer within {ANSWER_SECONDS:g} s"
         if time.monotonic() < self._paused_until:
             raise self.error(silence)
@@ -78,12 +143,19 @@ class TimeStampAuthority:
             opener.add_handler(handler())
         try:
             request = urllib.request.Request(self._url, query, self._headers)  # noqa: S310 - HTTP or HTTPS
-            with opener.open(request, timeout=ANSWER_SECONDS) as response:
+            with opener.open(request, timeout=timeout_seconds) as response:
+                if response.status in BUSY_STATUSES:
+                    raise self._busy(
+                        f"answered with HTTP status {response.status}",
+                        response.headers.get("Retry-After", ""),
+                    )
                 if response.status != http.HTTPStatus.OK:
                     raise self.error(f"answered with HTTP status {response.status}")
                 return bytes(response.read(ANSWER_BYTES_MAX))
         except (OSError, ValueError, http.client.HTTPException) as error:
             cause = getattr(error, "reason", error)
+            if isinstance(cause, ConnectionResetError):
+                raise self._busy(f"closed the connection ({cause})") from error
             if not isinstance(cause, TimeoutError):
                 raise self.error(f"cannot be reached ({cause})") from error
             self._paused_until = time.monotonic() + PAUSE_SECONDS

@@ -11,6 +11,7 @@ import cbor2
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
+from facechain.cli.main import run
 from facechain.media.errors import SigningError
 from facechain.media.marks import certificates, open_marker, signing
 from facechain.media.marks.c2pa_reader import open_context
@@ -162,3 +163,56 @@ def test_an_answer_that_is_no_valid_time_stamp_is_refused(tmp_path, spoil):
         pytest.raises(stamping.TimeStampError, match=authority.url),
     ):
         mark(picture())
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
+def test_a_time_stamp_for_another_request_is_refused(tmp_path):
+    answer = time_stamps(tmp_path)
+    with Listener(lambda _: answer(replaying.asked[0])) as replaying:
+        authority = stamping.TimeStampAuthorities(replaying.url)
+        assert authority.stamp(b"the same message")
+        with pytest.raises(stamping.TimeStampError, match="for this request"):  # only the nonce differs
+            authority.stamp(b"the same message")
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
+def test_a_busy_authority_is_asked_again_and_a_second_one_stands_in(tmp_path, monkeypatch):
+    monkeypatch.setattr(stamping, "FIRST_RETRY_SECONDS", 0.001)
+    answer, refusals = time_stamps(tmp_path), [(503, {}), (429, {})]
+    with (
+        Listener(lambda request: refusals.pop() if refusals else answer(request)) as busy,
+        Listener() as broken,
+    ):
+        with marker(time_stamp_url=f"{broken.url} {busy.url}") as mark:
+            assert read_marks(mark(picture()))["manifest"]["time"]
+        assert (len(broken.asked), len(busy.asked)) == (1, 3)
+        refusals.append((429, {"Retry-After": "3600"}))
+        with pytest.raises(stamping.TimeStampError, match=f"{busy.url} .* 429; .* {broken.url} .* 404"):
+            stamping.TimeStampAuthorities(f"{busy.url} {broken.url}").stamp(b"")
+        assert len(busy.asked) == 4, "it asked for a longer wait than the time limit allows"
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
+def test_a_silent_authority_is_asked_last(tmp_path, monkeypatch):
+    monkeypatch.setattr(stamping, "PAUSE_SECONDS", 0)
+    with socket.create_server(("127.0.0.1", 0)) as silent, Listener(time_stamps(tmp_path)) as second:
+        authorities = stamping.TimeStampAuthorities(
+            f"http://127.0.0.1:{silent.getsockname()[1]} {second.url}"
+        )
+        with pytest.raises(stamping.TimeStampError, match="did not answer"):
+            authorities._authorities[0].stamp(b"", timeout_seconds=0.01)
+        silent.accept()[0].close()
+        assert authorities.stamp(b"")
+        silent.settimeout(0)
+        with pytest.raises(BlockingIOError):
+            silent.accept()
+
+
+def test_a_certificate_without_an_organisation_signs_with_a_warning(tmp_path, caplog, capsys):
+    for subject, count in (("CN=Lab,O=Lab", 0), ("CN=Lab", 1)):
+        with opened(tmp_path, issued(subject)) as mark:
+            assert mark(picture())
+        assert run(["certificate", "check", str(tmp_path / "chain.pem")]) == 0
+        assert [text.count("names no organisation") for text in (caplog.text, capsys.readouterr().err)] == [
+            count
+        ] * 2
