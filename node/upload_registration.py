@@ -71,6 +71,7 @@ _ADVICE_OVER_HTTP: Final = (
     ("--source-type ", "source_type="),
     ("mark it without a watermark", "add watermark=false"),
     ("pass options=MarkOptions(watermark_optional=True)", "watermark_optional=true"),
+    ("pass options=MarkOptions(keep_other_watermark=True)", "add keep_other_watermark=true"),
     ("mark it without another one", "add watermark=false"),
 )
 """Pairs of (old, new) text with which the advice in error messages is reworded for HTTP callers.

@@ -22,6 +22,7 @@ from ..common.watermark_options import OWN, WatermarkCommand, watermark_options
 if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
     from ...media.marks.mark_folder import MarkReport
+    from ...media.marks.marker import MarkOptions
     from ...node.settings.data_dir import DataDir
     from ..common.certificate_options import MarkSigner
     from ..common.watermark_options import WatermarkChoice
@@ -75,6 +76,12 @@ if TYPE_CHECKING:
     help="Mark an image that cannot carry a watermark without one, and say so in its manifest.",
 )
 @click.option(
+    "--keep-other-watermark",
+    is_flag=True,
+    help="Accept an upright, uncropped image with another provider's watermark. That watermark stays, and the "
+    "manifest names it as the source.",
+)
+@click.option(
     "--source-type",
     type=click.Choice(["generated", "composite"]),
     help="How the images were made: by a generator, or as a composite with generated parts, such as an edited photograph. "
@@ -100,6 +107,7 @@ def mark(
     watermark: WatermarkChoice,
     watermark_strength: str | None,
     watermark_optional: bool,
+    keep_other_watermark: bool = False,
     source_type: str | None,
     remove_prompts: bool,
     mark_signer: MarkSigner,
@@ -116,23 +124,22 @@ def mark(
     """
     from ...media.marks.manifest_builder import Origin
     from ...media.marks.mark_folder import mark_files
-    from ...media.marks.marker import MarkOptions
-    from ...media.marks.source_type_writer import SourceType
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.marking.recognize_own_images import recording_watermarks
 
-    _check_watermark_options(watermark, watermark_strength, is_optional=watermark_optional)
+    options = _options(
+        watermark,
+        watermark_strength,
+        source_type,
+        remove_prompts=remove_prompts,
+        watermark_optional=watermark_optional,
+        keep_other_watermark=keep_other_watermark,
+    )
     origin = Origin(
         network=trusted_network(network, data_dir),
         author=None if author is None else public_key(data_dir, author),
         generator=None if generator is None else weights_hash("--generator", generator),
         model=model,
-    )
-    options = MarkOptions(
-        source_type=None if source_type is None else SourceType(source_type),
-        remove_prompts=remove_prompts,
-        watermark_strength=None if watermark_strength is None else WatermarkStrength(watermark_strength),
-        watermark_optional=watermark_optional,
     )
     watermarks = watermark.open()
     with (
@@ -151,11 +158,27 @@ def mark(
     _print(report, as_json=as_json)
 
 
-def _check_watermark_options(choice: WatermarkChoice, strength: str | None, *, is_optional: bool) -> None:
-    if (strength and choice.watermark != OWN) or (is_optional and not choice.watermark):
+def _options(
+    choice: WatermarkChoice, strength: str | None, source_type: str | None, **flags: bool
+) -> MarkOptions:
+    """Return the marker's options, after checking that they suit the chosen kind of watermark."""
+    from ...media.marks.marker import MarkOptions
+    from ...media.marks.source_type_writer import SourceType
+
+    options = MarkOptions(
+        source_type=None if source_type is None else SourceType(source_type),
+        watermark_strength=None if strength is None else WatermarkStrength(strength),
+        **flags,
+    )
+    if (strength and choice.watermark != OWN) or (options.watermark_optional and not choice.watermark):
         raise click.UsageError(
             "--watermark-strength and --watermark-optional need --watermark, and a TrustMark has only one strength."
         )
+    if options.keep_other_watermark and choice.watermark != OWN:
+        raise click.UsageError(
+            "--keep-other-watermark needs --watermark, and does not work with a TrustMark."
+        )
+    return options
 
 
 def _print(report: MarkReport, *, as_json: bool) -> None:

@@ -19,7 +19,8 @@ from ..pixels.limits import check_size
 from ..reencoding.edit_helpers import encoded
 from ..reencoding.edit_result import EditedFile
 from ..reencoding.replace_png_pixels import encode_png
-from ..watermark.embedding import check_readable, embed_unchecked
+from ..watermark.embedding import Replaced, check_readable, embed_unchecked
+from ..watermark.reading import DecodedWatermark
 from ..watermark.strength import WatermarkStrength
 
 FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
@@ -96,18 +97,20 @@ def write_new_file(
     code: bytes | None,
     *,
     strength: WatermarkStrength = WatermarkStrength.NORMAL,
-    replaces: bytes | None = None,
+    replaces: Replaced = None,
+    beside: tuple[DecodedWatermark, ...] = (),
 ) -> tuple[EditedFile, Image.Image]:
     """Encode an RGB image as a file, and return the file together with the image that it decodes to.
 
     If `code` is given, those bytes are embedded as a watermark. The watermark is read back from the file, and
-    the encoder's quality is raised if it did not survive. `strength` and `replaces` are as in `embedding.embed`.
+    the encoder's quality is raised if it did not survive. The other arguments are as in `embedding.embed`.
 
     Raises:
         MarkError: the image cannot carry a watermark, or already has one.
     """
     if code is not None:
-        image, info = embed_unchecked(image, code, strength=strength, replaces=replaces), image.info
+        info = image.info
+        image = embed_unchecked(image, code, strength=strength, replaces=replaces, beside=beside)
         image.info = info
     higher = [quality for quality in RAISED_QUALITIES if quality > (encoding.quality or QUALITIES[-1])]
     notes: tuple[str, ...] = ()
@@ -116,7 +119,7 @@ def write_new_file(
         shown = image if encoding.format is PNG else open_checked(data)
         try:
             if code is not None:
-                check_readable(shown.convert("L"), code)
+                check_readable(shown.convert("L"), code, beside)
             return EditedFile(data=data, notes=notes), shown
         except MarkError:
             if not higher:

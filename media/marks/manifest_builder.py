@@ -26,6 +26,7 @@ from ..watermark.trustmark_payload import TRUSTMARK, binding_of
 from .generator_model import DISCLOSURE, Model
 from .iscc import describe_binding
 from .manifest_parser import FACES_COVERED, FACES_REPLACED, FINGERPRINT, REGISTRATION
+from .source_images import sources_in
 from .source_type_writer import TRAINED
 
 SPEC_VERSION: Final = "2.4.0"
@@ -124,17 +125,63 @@ def define_manifest(
     that file decoded to RGB, if available.
 
     `has_earlier` says that the file already has a manifest. The caller must then add that manifest to the
-    builder as an input ("ingredient") labelled "earlier". It must also add one if `registration` names a
-    replaced watermark; see `describe_ingredient`.
+    builder as an input ("ingredient") labelled "earlier". It must also add one if `registration` names the
+    watermarks of sources; see `describe_ingredient`. The definition itself lists any sources after the first.
     """
     from ... import __version__
 
     model = model_in(registration)
+    parts = [
+        describe_ingredient(code) | {"relationship": "componentOf", "label": code.hex()}
+        for code in sources_in(registration)[1:]
+    ]
+    actions = _actions(registration, source, [part["label"] for part in parts], has_earlier=has_earlier)
+    fingerprint = describe_binding(pixels, file, shown=shown)
+    assertions = [
+        ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
+        (REGISTRATION, registration),
+        *(() if model is None else [(DISCLOSURE, model.disclosure())]),
+        *(("c2pa.soft-binding", binding) for binding in _bindings(fingerprint, registration)),
+    ]
+    return {
+        "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
+        "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
+        "ingredients": [part | {"format": pixels.media_type} for part in parts],
+    }
+
+
+def describe_ingredient(replaced: bytes | None) -> dict[str, str]:
+    """Return the entry ("ingredient") by which a C2PA manifest names an image's earlier version.
+
+    `replaced` is that version's watermark code, if it was found in the image. The code leads to the
+    version's registration, even if its own manifest is gone.
+    """
+    named = {} if replaced is None else {"title": f"Image with facechain watermark {replaced.hex()}"}
+    return {"relationship": "parentOf", "label": EARLIER, **named}
+
+
+def model_in(registration: Mapping[str, str]) -> Model | None:
+    """Return the AI model named in facechain's entry of a C2PA manifest, or None if it names none.
+
+    A malformed entry raises MarkError, TypeError or ValueError.
+    """
+    if MODEL not in registration:
+        return None
+    weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
+    return Model(name=registration[MODEL], version=registration.get(MODEL_VERSION), weights=weights)
+
+
+def _actions(
+    registration: Mapping[str, str], source: str, placed: list[str], *, has_earlier: bool
+) -> list[dict[str, Any]]:
+    """Return a manifest's list of what was done to the image. `placed` has the labels of further ingredients."""
+    model = model_in(registration)
     agent = {} if model is None else {"softwareAgent": model.software_agent()}
     actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
-    if REPLACED_WATERMARK in registration:
+    if sources_in(registration) or REPLACED_WATERMARK in registration:
         actions = [
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
+            *({"action": "c2pa.placed", "parameters": {"ingredientIds": [label]}} for label in placed),
             {"action": "c2pa.edited", "digitalSourceType": source, **agent},
         ]
     elif has_earlier:  # an earlier manifest covers the image's creation; this one only adds metadata
@@ -154,38 +201,7 @@ def define_manifest(
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:
         actions.append({"action": "c2pa.watermarked.bound"})
-    fingerprint = describe_binding(pixels, file, shown=shown)
-    assertions = [
-        ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
-        (REGISTRATION, registration),
-        *(() if model is None else [(DISCLOSURE, model.disclosure())]),
-        *(("c2pa.soft-binding", binding) for binding in _bindings(fingerprint, registration)),
-    ]
-    return {
-        "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
-        "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
-    }
-
-
-def describe_ingredient(replaced: bytes | None) -> dict[str, str]:
-    """Return the entry ("ingredient") by which a C2PA manifest names an image's earlier version.
-
-    `replaced` is that version's watermark code, if a new watermark has replaced it. The code leads to the
-    version's registration, even if its own manifest is gone.
-    """
-    named = {} if replaced is None else {"title": f"Image with facechain watermark {replaced.hex()}"}
-    return {"relationship": "parentOf", "label": EARLIER, **named}
-
-
-def model_in(registration: Mapping[str, str]) -> Model | None:
-    """Return the AI model named in facechain's entry of a C2PA manifest, or None if it names none.
-
-    A malformed entry raises MarkError, TypeError or ValueError.
-    """
-    if MODEL not in registration:
-        return None
-    weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
-    return Model(name=registration[MODEL], version=registration.get(MODEL_VERSION), weights=weights)
+    return actions
 
 
 def _bindings(fingerprint: dict[str, Any], registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:

@@ -11,7 +11,6 @@ from typing import Any
 from ..errors import MarkError
 from ..formats.identification import format_of
 from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
-from ..watermark import read as read_watermark
 from ..watermark.reading import read_in_file
 from ..watermark.trustmark_reader import TrustMarkReader
 from .c2pa_reader import C2paStore, open_context, read_store
@@ -19,6 +18,7 @@ from .facts.fact_types import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts
 from .facts.trust_lists import NO_TRUST, TrustLists
 from .manifest_parser import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
+from .source_images import read_newest_watermark
 
 
 def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
@@ -63,7 +63,7 @@ def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str |
         if preview is None:
             return result | {"watermark_not_checked": error.message}
         pixels = preview
-    if (watermark := read_in_file(data, pixels, read_watermark)) is not None:
+    if (watermark := read_newest_watermark(data, pixels)) is not None:
         return result | {"watermark": watermark.code.hex()}
     trustmark = read_in_file(data, pixels, trustmarks.read)
     return result | {"trustmark": None if trustmark is None else trustmark.hex()}

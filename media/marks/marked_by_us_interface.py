@@ -5,7 +5,7 @@ An edited image may then get a new watermark in place of that organisation's ear
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 
 class OwnImages(Protocol):
@@ -16,3 +16,14 @@ class OwnImages(Protocol):
 
     def has_file(self, file_hash: bytes) -> bool:
         """Return whether the provider has registered, or is about to register, the file with this SHA-256."""
+
+
+@runtime_checkable
+class KnownComposites(OwnImages, Protocol):
+    """An `OwnImages` that also knows which watermarked images are only partly AI-generated."""
+
+    def is_composite(self, code: bytes) -> bool | None:
+        """Return whether the image with this watermark code is a composite; None if that cannot be found out."""
+
+    def record_composite(self, code: bytes) -> None:
+        """Remember that the provider has given this watermark code to a composite."""

@@ -11,8 +11,8 @@ import copy
 import io
 import json
 from collections.abc import Callable
-from dataclasses import dataclass, replace
-from typing import Any, Final, Self
+from dataclasses import replace
+from typing import Any, Final
 
 from PIL.Image import Image
 
@@ -21,21 +21,18 @@ from ...consensus.base.hashing import sha256
 from ..errors import MarkError, WatermarkImpossibleError
 from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
 from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
-from ..pixels.perceptual_hashing import perceptual_hash
 from ..pixels.pixel_hashing import Pixels, decode_image
 from ..reencoding.edit_result import EditedFile
 from ..watermark.add_to_file import add_watermark
 from ..watermark.interface import BUILT_IN_WATERMARKS, BuiltInWatermarks, Watermarks
-from ..watermark.reading import DecodedWatermark, read_in_edit, read_in_file
+from ..watermark.reading import DecodedWatermark, read_in_file, read_whole
 from ..watermark.registration_code import WATERMARK, split_code, watermark_code
-from ..watermark.strength import WatermarkStrength
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model
 from .manifest_builder import (
     CONTENT,
     OMITTED_WATERMARK,
-    PERCEPTUAL_HASH_KEY,
     REPLACED_WATERMARK,
     SEED,
     UNMARKED,
@@ -45,73 +42,34 @@ from .manifest_builder import (
     describe_registration,
 )
 from .manifest_parser import ACTIONS, REGISTRATION, maps_in
-from .marked_by_us_interface import OwnImages
+from .marked_by_us_interface import KnownComposites, OwnImages
+from .marker_types import MarkedImageData as MarkedImageData  # noqa: PLC0414 - exported
+from .marker_types import MarkOptions as MarkOptions  # noqa: PLC0414 - same
 from .prompt_removal import PromptRemoval
 from .refuse_anonymized_images import anonymized_image_error
 from .signing import Signer
-from .source_type_writer import HUMAN_EDITS, SourceType, choose_source, with_source
+from .source_images import (
+    NO_SOURCES,
+    SOURCE_WATERMARKS,
+    SourceImages,
+    identify_sources,
+    inherited_watermarks,
+    read_newest_watermark,
+)
+from .source_type_writer import (
+    COMPOSITE,
+    HUMAN_EDITS,
+    SourceType,
+    choose_source,
+    is_composite_type,
+    with_source,
+)
 
 MARKABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF)
 SIGNING_ATTEMPTS: Final = 3
 MANIFESTS_REMOVED: Final = (
     "Its earlier C2PA manifests were removed, because they may contain a prompt or workflow."
 )
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MarkOptions:
-    """The user's choices that apply to every image that a marker signs."""
-
-    source_type: SourceType | None = None
-    """Whether to declare the images wholly generated or partly generated (`COMPOSITE`).
-
-    Camera photographs can be marked only as partly generated. With None, an image is declared wholly
-    generated, unless its own metadata describes its synthetic origin more precisely.
-    """
-    remove_prompts: bool = False
-    watermark_strength: WatermarkStrength | None = None
-    """The strength of facechain's own watermark: `faint`, `normal` or `strong`. The default is `normal`."""
-    watermark_optional: bool = False
-    """Whether an image that cannot carry a watermark is marked without one. Its manifest then says so."""
-
-    def __post_init__(self) -> None:
-        if self.watermark_strength not in (None, *WatermarkStrength):
-            raise MarkError(
-                f"the watermark strength {self.watermark_strength!a} is not known",
-                hint=f"choose one of {', '.join(WatermarkStrength)}",
-            )
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MarkedImageData:
-    """A marked image file, with the pixels and hashes that are needed to register it."""
-
-    data: bytes
-    notes: tuple[str, ...]
-    pixels: Pixels
-    pixel_hash: bytes
-    look: bytes
-    """The perceptual hash."""
-    is_unchanged: bool = False
-    """Whether the input already had the requested mark, and is returned as it was."""
-    watermark: bytes | None = None
-    """If the input was already marked (`is_unchanged`): the code in its watermark, if it has one."""
-    seed: bytes | None = None
-    """If the input was already marked (`is_unchanged`): the random seed of its watermark code, from its manifest."""
-    lacks_watermark: bool = False
-    """Whether a watermark was requested, but left out because the image cannot carry one."""
-
-    @classmethod
-    def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
-        """Bundle a marked file with its pixels and hashes.
-
-        To avoid computing the hashes again, they are taken from `registration`, the entry that facechain
-        wrote into the file's C2PA manifest.
-        """
-        stated = registration.get(PERCEPTUAL_HASH_KEY)
-        look = perceptual_hash(pixels) if stated is None else bytes.fromhex(stated)
-        digest = bytes.fromhex(registration["pixel_hash"])
-        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
 
 
 class Marker:
@@ -163,7 +121,7 @@ class Marker:
     def _mark_file(self, data: bytes, watermark: bytes | None, seed: bytes | None) -> MarkedImageData:
         image_format = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
-        existing_code = read_in_file(data, pixels, self._watermarks.read)
+        existing_code = self._existing_code(data, pixels)
         earlier = read_store(data, self._context)
         content = next(earlier.says(REGISTRATION), {}).get(CONTENT) if earlier else None
         if content is not None and not self._origin.has_replaced_faces:
@@ -178,28 +136,33 @@ class Marker:
         written = EditedFile(data=data) if removal is None else removal.remove()
         if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
             earlier, written = None, written.noting(MANIFESTS_REMOVED)
-        replaced = None
+        sources = NO_SOURCES
         if watermark is not None and watermark != existing_code:
-            replaced = self._own_watermark(lambda: read_in_file(data, pixels, read_in_edit))
+            sources = self._sources(lambda: read_in_file(data, pixels, inherited_watermarks))
+            watermarks, source = self._chosen_watermarks(sources), _inherited(source, sources)
             written = written.then(
-                lambda file: add_watermark(file, watermark, self._chosen_watermarks(), replaces=replaced)
+                lambda file: add_watermark(file, watermark, watermarks, replaces=sources.replaced)
             )
         if written.data is not data:
             pixels = decode_image(written.data)
         written = written.then(lambda file: with_source(file, source))
         registration = self._describe(
-            data, pixels, watermark or existing_code, seed if watermark else None, replaced
+            data, pixels, watermark or existing_code, seed if watermark else None, sources
         )
         definition = define_manifest(
             pixels, registration, has_earlier=earlier is not None, file=written.data, source=source
         )
         parent = None if earlier is None else data
-        marked = self._sign(definition, image_format, written.data, parent=parent, replaced=replaced)
+        marked = self._sign(definition, image_format, written.data, parent=parent, sources=sources)
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
             removal.check_gone(marked)
-        return MarkedImageData.of(marked, written.notes, pixels, registration)
+        return self._finish(
+            MarkedImageData.of(marked, (*written.notes, *sources.notes), pixels, registration),
+            source,
+            watermark,
+        )
 
     def mark_image(
         self, image: Image, encoding: Encoding, watermark: bytes | None = None, *, seed: bytes | None = None
@@ -212,22 +175,35 @@ class Marker:
         watermarks = self._chosen_watermarks()
         if image.mode != "RGB" or not isinstance(watermarks, BuiltInWatermarks):
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
-        replaced = self._own_watermark(lambda: read_in_edit(Pixels.from_pillow(image))) if watermark else None
+        sources = (
+            self._sources(lambda: inherited_watermarks(Pixels.from_pillow(image)))
+            if watermark
+            else NO_SOURCES
+        )
         try:
             written, shown = write_new_file(
-                image, encoding, watermark, strength=watermarks.strength, replaces=replaced
+                image,
+                encoding,
+                watermark,
+                strength=watermarks.strength,
+                replaces=sources.replaced,
+                beside=sources.kept,
             )
         except WatermarkImpossibleError as error:
             return self._without_watermark(error, lambda marker: marker.mark_image(image, encoding))
         pixels = Pixels.from_pillow(shown, encoding.format.media_type)
-        data, source = written.data, self._source_type(written.data)
+        data, source = written.data, _inherited(self._source_type(written.data), sources)
         written = written.then(lambda file: with_source(file, source))
-        registration = self._describe(data, pixels, watermark, seed if watermark else None, replaced)
+        registration = self._describe(data, pixels, watermark, seed if watermark else None, sources)
         definition = define_manifest(
             pixels, registration, has_earlier=False, file=written.data, source=source, shown=shown
         )
-        marked = self._sign(definition, encoding.format, written.data, parent=None, replaced=replaced)
-        return MarkedImageData.of(marked, written.notes, pixels, registration)
+        marked = self._sign(definition, encoding.format, written.data, parent=None, sources=sources)
+        return self._finish(
+            MarkedImageData.of(marked, (*written.notes, *sources.notes), pixels, registration),
+            source,
+            watermark,
+        )
 
     def using(self, origin: Origin, options: MarkOptions | None = None) -> Marker:
         """Return a copy of this marker with the network, author and model of `origin`, and any new `options`."""
@@ -239,7 +215,8 @@ class Marker:
         """Return a copy of this marker that can re-mark edited versions of the caller's own images.
 
         `own` recognises the watermarks that the caller issued. The copy replaces such a watermark with a new
-        one, where a plain marker would refuse the already watermarked image.
+        one, where a plain marker would refuse the already watermarked image. It also searches for other
+        providers' watermarks, and names them in the manifest.
         """
         other = copy.copy(self)
         other._own = own  # noqa: SLF001 - its own class
@@ -312,11 +289,11 @@ class Marker:
             return HUMAN_EDITS
         return choose_source(data, self._options.source_type)
 
-    def _chosen_watermarks(self) -> Watermarks:
-        strength = self._options.watermark_strength
-        if strength is None or not isinstance(self._watermarks, BuiltInWatermarks):
+    def _chosen_watermarks(self, sources: SourceImages = NO_SOURCES) -> Watermarks:
+        if not isinstance(self._watermarks, BuiltInWatermarks):
             return self._watermarks
-        return replace(self._watermarks, strength=strength)
+        strength = self._options.watermark_strength or self._watermarks.strength
+        return replace(self._watermarks, strength=strength, beside=sources.kept)
 
     def _without_watermark(
         self, error: WatermarkImpossibleError, mark: Callable[[Marker], MarkedImageData]
@@ -334,12 +311,30 @@ class Marker:
         note = f"It has no watermark, and its manifest says so: {error.message}."
         return replace(marked, notes=(*marked.notes, note), lacks_watermark=True)
 
-    def _own_watermark(self, search: Callable[[], DecodedWatermark | None]) -> bytes | None:
-        """Call `search` to find an image's watermark. Return its code if the caller issued that watermark, else None."""
-        if self._own is None or self._watermarks.field != WATERMARK:
-            return None
-        found = search()
-        return found.code if found is not None and self._own.has_watermark(found.code) else None
+    def _existing_code(self, data: bytes, pixels: Pixels) -> bytes | None:
+        code = read_in_file(data, pixels, self._watermarks.read)
+        if code is None or self._watermarks.field != WATERMARK or SOURCE_WATERMARKS.encode() not in data:
+            return code
+        newest = read_newest_watermark(data, pixels, read_whole)
+        return code if newest is None else newest.code
+
+    def _sources(self, search: Callable[[], tuple[DecodedWatermark, ...] | None]) -> SourceImages:
+        """Call `search` to find an image's watermarks, and return the marked images from which it was made."""
+        keeps_upright = self._options.keep_other_watermark
+        if (self._own is None and not keeps_upright) or self._watermarks.field != WATERMARK:
+            return NO_SOURCES
+        is_composite = self._options.source_type == SourceType.COMPOSITE
+        return identify_sources(
+            search() or (), self._own, keeps_upright=keeps_upright, is_composite=is_composite
+        )
+
+    def _finish(self, marked: MarkedImageData, source: str, watermark: bytes | None) -> MarkedImageData:
+        """Note in the result if the source type is that of a composite, and remember that for later edits."""
+        if not is_composite_type(source):
+            return marked
+        if watermark is not None and isinstance(self._own, KnownComposites):
+            self._own.record_composite(watermark)
+        return replace(marked, is_composite=True)
 
     def _if_marked(
         self, data: bytes, pixels: Pixels, store: C2paStore, code: bytes | None, *, wanted: bytes | None
@@ -369,11 +364,14 @@ class Marker:
         """Return whether an already marked file meets this marker's options.
 
         If the options say whether images are wholly or partly generated, the file's manifest must declare the
-        matching IPTC term, `source`. If the options ask to remove text prompts, the file's metadata must
+        matching IPTC term, `source`, or a composite that it inherited. If the options ask to remove text prompts, the file's metadata must
         contain none.
         """
         actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
-        if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
+        allowed = (source, COMPOSITE if SOURCE_WATERMARKS in next(store.says(REGISTRATION), {}) else source)
+        if self._options.source_type and all(
+            action.get("digitalSourceType") not in allowed for action in actions
+        ):
             return False
         if not self._options.remove_prompts:
             return True
@@ -387,12 +385,12 @@ class Marker:
         data: bytes,
         *,
         parent: bytes | None,
-        replaced: bytes | None,
+        sources: SourceImages,
     ) -> bytes:
         """Sign a C2PA manifest and return the image file `data` with the manifest embedded.
 
-        If `parent` is given, the new manifest names that file as the image's earlier version. An earlier
-        version whose watermark was `replaced` is named by that code, whether or not its file is at hand.
+        If `parent` is given, the new manifest names that file as the image's earlier version. The first of
+        `sources` is that version, and is named by its watermark, whether or not its file is at hand.
 
         Some JPEGs contain further images, such as an HDR gain map, and an index of their lengths. Embedding
         the manifest makes that index wrong, but it cannot be corrected afterwards without breaking the
@@ -403,8 +401,8 @@ class Marker:
         indexed = data
         for _ in range(SIGNING_ATTEMPTS):
             with c2pa.Builder(definition, context=self._context) as builder:
-                if parent is not None or replaced is not None:
-                    ingredient = json.dumps(describe_ingredient(replaced))
+                if parent is not None or sources.codes:
+                    ingredient = json.dumps(describe_ingredient(next(iter(sources.codes), None)))
                     builder.add_ingredient(ingredient, image_format.media_type, io.BytesIO(parent or data))
                 marked = self._signer.sign(builder, image_format.media_type, indexed)
             aligned = repair_mpf_index(marked, data)
@@ -421,15 +419,19 @@ class Marker:
         pixels: Pixels,
         watermark: bytes | None,
         seed: bytes | None = None,
-        replaced: bytes | None = None,
+        sources: SourceImages = NO_SOURCES,
     ) -> dict[str, str]:
         hidden = {} if watermark is None else {self._watermarks.field: watermark}
         if seed is not None:
             hidden[SEED] = seed
-        if replaced is not None:
-            hidden[REPLACED_WATERMARK] = replaced
-        omission = {} if self._omission is None else {OMITTED_WATERMARK: self._omission}
-        return describe_registration(data, pixels, self._origin, hidden) | omission
+        if sources.replaced:
+            hidden[REPLACED_WATERMARK] = sources.replaced[0]
+        texts = {
+            OMITTED_WATERMARK: self._omission,
+            SOURCE_WATERMARKS: " ".join(map(bytes.hex, sources.codes)),
+        }
+        stated = {name: text for name, text in texts.items() if text}
+        return describe_registration(data, pixels, self._origin, hidden) | stated
 
     def _is_own_manifest(self, store: C2paStore, registration: dict[str, str], *, is_marked: bool) -> bool:
         """Return whether a file's newest C2PA manifest was signed by this marker and has the expected content.
@@ -449,6 +451,11 @@ class Marker:
             and ("time" in signature) == (self._signer.time_stamp_url is not None)
             and expected.items() <= stated.items()
         )
+
+
+def _inherited(source: str, sources: SourceImages) -> str:
+    """Return the IPTC source type `source`, or that of a composite if the image was made from one."""
+    return COMPOSITE if sources.is_composite and not is_composite_type(source) else source
 
 
 def _seed_of(code: bytes | None, registration: dict[str, Any]) -> bytes | None:

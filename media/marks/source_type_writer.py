@@ -67,8 +67,13 @@ def choose_source(data: bytes, declared: SourceType | None = None) -> str:
     return max(
         stated,
         default=TRAINED,
-        key=lambda item: (ORIGINS[term_of(item)] is Origin.COMPOSITE, item != TRAINED),
+        key=lambda item: (is_composite_type(item), item != TRAINED),
     )
+
+
+def is_composite_type(source: str) -> bool:
+    """Return whether the URI of an IPTC Digital Source Type means that an image is only partly AI-generated."""
+    return ORIGINS.get(term_of(source)) is Origin.COMPOSITE
 
 
 def states_composite(data: bytes) -> bool:

@@ -23,7 +23,7 @@ from ..pixels.scaling import reduced
 from ..reencoding.edit_helpers import Survival, encoded
 from ..reencoding.edit_result import EditedFile
 from ..reencoding.reencode import WRITERS, reencode
-from .embedding import without_watermark
+from .embedding import LEAST_SIDE, Replaced, without_watermark
 from .interface import BUILT_IN_WATERMARKS, Watermarks
 
 SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
@@ -61,12 +61,12 @@ def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_W
 
 
 def add_watermark(
-    data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS, *, replaces: bytes | None = None
+    data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS, *, replaces: Replaced = None
 ) -> EditedFile:
     """Return a watermarked copy of an image file, with notes on what the copy could not preserve.
 
     The function verifies that `code` can be read back from the copy. The caller must already have checked the
-    file with `decode_image`. `replaces` is the code of a built-in watermark that is cancelled first.
+    file with `decode_image`. `replaces` names built-in watermarks that are cancelled first.
 
     Raises:
         WatermarkImpossibleError: the image cannot carry a watermark.
@@ -86,7 +86,7 @@ def add_watermark(
 class _Watermarking:
     """Adds a watermark to the frames of one image file. `reencode` calls it for each frame that it rewrites."""
 
-    def __init__(self, code: bytes, watermarks: Watermarks, replaces: bytes | None) -> None:
+    def __init__(self, code: bytes, watermarks: Watermarks, replaces: Replaced) -> None:
         self._code = code
         self._replaces = replaces
         self._watermarks = watermarks
@@ -95,7 +95,7 @@ class _Watermarking:
 
     def apply(self, samples: Samples) -> Samples:
         """Watermark a frame. The previous frame's pattern is tried first, because a new pattern would flicker."""
-        if self._replaces is not None:
+        if self._replaces:
             flat = _pixels_of(samples)
             samples = _changed(samples, _difference(without_watermark(flat, self._replaces), flat))
         if self._change is not None and self._change.shape[:2] == samples.shape[:2]:
@@ -137,8 +137,10 @@ class _Watermarking:
     def _is_sturdy(self, pixels: Pixels) -> bool:
         image = reduced(pixels, TRIAL_PIXELS).to_pillow()
         smaller = image.resize((round(image.width * TRIAL_SCALE), round(image.height * TRIAL_SCALE)))
-        file = encoded(smaller, "JPEG", quality=TRIAL_QUALITY)
-        return self._watermarks.read(Pixels.from_pillow(Image.open(io.BytesIO(file)))) == self._code
+        copy: Image.Image = Image.open(io.BytesIO(encoded(smaller, "JPEG", quality=TRIAL_QUALITY)))
+        if min(copy.size) < LEAST_SIDE:  # `read` would not look at so small an image
+            copy = copy.resize(image.size)
+        return self._watermarks.read(Pixels.from_pillow(copy)) == self._code
 
 
 def _pixels_of(samples: Samples) -> Pixels:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import io
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from types import MappingProxyType
-from typing import Final
+from typing import Final, TypeAlias
 
 import cv2
 import numpy as np
@@ -24,7 +24,14 @@ from ..pixels.scaling import reduced
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, jpeg_working_copy, unfold, working_copy
 from .old_watermark_removal import cancelling_change
-from .reading import local_amplitudes, pilot_correlation, read_unmoved, read_working_copy
+from .reading import (
+    COPY_SIDES,
+    DecodedWatermark,
+    local_amplitudes,
+    pilot_correlation,
+    read_unmoved,
+    read_working_copy,
+)
 from .strength import WatermarkStrength
 from .visibility import busy_share, hidden_amplitude, limited
 from .wave_pattern import DATA, SMALL_SIDE, SMALL_TILE, TILE, WAVES, Carriers, carriers_of, signs_of
@@ -90,6 +97,11 @@ The score is divided by this value, so that one threshold, `LEAST_CLARITY`, appl
 
 CANCELLATIONS_MAX: Final = 4
 """The most rounds of finding and subtracting an old watermark. An image can contain it in several places."""
+SAME_PERIOD: Final = 0.02
+"""Two watermarks disturb each other much more if their periods differ by less than this fraction."""
+
+Replaced: TypeAlias = bytes | tuple[bytes, ...] | None
+"""The code of a watermark that a new one replaces, or several such codes."""
 
 STRIP_ROWS: Final = 64
 """The watermark is added to this many rows at a time, which bounds the memory for a large image."""
@@ -104,18 +116,20 @@ def embed(
     code: bytes,
     *,
     strength: WatermarkStrength = WatermarkStrength.NORMAL,
-    replaces: bytes | None = None,
+    replaces: Replaced = None,
+    beside: Sequence[DecodedWatermark] = (),
 ) -> Pixels:
     """Return the image with the 8-byte `code` embedded, after verifying that it can be read back.
 
-    `replaces` is the code of a watermark that the image may already have, and that is cancelled first.
+    `replaces` names watermarks that the image may already have, and that are cancelled first. The watermarks in
+    `beside` stay in the image, and the new one is placed so that all can be read.
 
     Raises:
         WatermarkImpossibleError: the image is too small, too elongated or too noisy.
-        AlreadyWatermarkedError: the image has a watermark other than `replaces`.
+        AlreadyWatermarkedError: the image has a watermark in the same position, which neither argument names.
     """
-    marked = _marked(pixels, code, strength, replaces)
-    check_readable(grey_of(marked), code)
+    marked = _marked(pixels, code, strength, replaces, beside)
+    check_readable(grey_of(marked), code, beside)
     return marked
 
 
@@ -124,25 +138,31 @@ def embed_unchecked(
     code: bytes,
     *,
     strength: WatermarkStrength = WatermarkStrength.NORMAL,
-    replaces: bytes | None = None,
+    replaces: Replaced = None,
+    beside: Sequence[DecodedWatermark] = (),
 ) -> Image.Image:
     """Embed a watermark in a Pillow RGB image without verifying it. The caller reads it back from the final file."""
-    return _marked(Pixels.from_pillow(image), code, strength, replaces).to_pillow()
+    return _marked(Pixels.from_pillow(image), code, strength, replaces, beside).to_pillow()
 
 
-def without_watermark(pixels: Pixels, code: bytes) -> Pixels:
-    """Return the image with the watermark `code` cancelled, to make room for a new one. Other watermarks stay."""
-    for _ in range(CANCELLATIONS_MAX):
-        change = cancelling_change(grey_of(pixels), code)
+def without_watermark(pixels: Pixels, code: Replaced) -> Pixels:
+    """Return the image with the watermarks in `code` cancelled, to make room for a new one. Other watermarks stay."""
+    codes = (code,) if isinstance(code, bytes) else code or ()
+    upright = read_unmoved(grey_of(pixels)) if codes else None
+    sides: tuple[int, ...] = COPY_SIDES
+    for _ in range(CANCELLATIONS_MAX * len(codes)):
+        change = cancelling_change(grey_of(pixels), *codes, sides=sides)
         if change is None:
             break
         pixels = _add(pixels, change)
+        if upright is not None and upright.code in codes:  # it fills the image, which is therefore no collage
+            sides = COPY_SIDES[:1]
     return pixels
 
 
-def check_readable(grey: Image.Image, code: bytes) -> None:
-    """Raise WatermarkImpossibleError unless the watermark in a grey image decodes to `code`."""
-    found = read_unmoved(grey)
+def check_readable(grey: Image.Image, code: bytes, beside: Sequence[DecodedWatermark] = ()) -> None:
+    """Raise WatermarkImpossibleError unless a grey image has the watermark `code`, apart from those in `beside`."""
+    found = read_unmoved(grey, [item.code for item in beside])
     if found is None or found.code != code:
         raise WatermarkImpossibleError(
             "a watermark could not be read back from this image at any strength, because of its texture or edges"
@@ -158,15 +178,20 @@ def check_size(width: int, height: int) -> None:
         )
 
 
-def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: bytes | None) -> Pixels:
+def _marked(
+    pixels: Pixels,
+    code: bytes,
+    strength: WatermarkStrength,
+    replaces: Replaced,
+    beside: Sequence[DecodedWatermark],
+) -> Pixels:
     """Return the image with `code` embedded, amplifying the watermark only until it survives the JPEG tests."""
     check_size(pixels.width, pixels.height)
-    if replaces is not None:
-        pixels = without_watermark(pixels, replaces)
+    pixels = without_watermark(pixels, replaces)
     light = working_copy(grey_of(pixels))
     detail = faint_detail(light)
-    _check_unmarked(light, detail)
-    tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
+    _check_unmarked(light, detail, [item.code for item in beside])
+    tile = _free_tile(pixels, beside)
     carriers = _closest_carriers(fold(detail, tile), code)
     waves = unfold(carriers * WAVE_GAINS, tile, light.shape)
     waves /= waves.std()
@@ -188,12 +213,21 @@ def _marked(pixels: Pixels, code: bytes, strength: WatermarkStrength, replaces: 
         amplitude *= 1 + (GAIN_STEP - 1) * share
 
 
-def _check_unmarked(light: LumaPlane, detail: LumaPlane) -> None:
-    earlier = read_working_copy(light, detail)
+def _free_tile(pixels: Pixels, beside: Sequence[DecodedWatermark]) -> int:
+    """Return the tile size that suits an image, or the other one if a watermark in `beside` repeats at that size.
+
+    Two patterns with the same period use the same frequencies, and drown each other out.
+    """
+    tiles = (SMALL_TILE, TILE) if pixels.width * pixels.height < SMALL_SIDE**2 else (TILE, SMALL_TILE)
+    return min(tiles, key=lambda tile: any(abs(item.period / tile - 1) < SAME_PERIOD for item in beside))
+
+
+def _check_unmarked(light: LumaPlane, detail: LumaPlane, kept: Collection[bytes]) -> None:
+    earlier = read_working_copy(light, detail, kept)
     if earlier is not None:
         error = AlreadyWatermarkedError(
-            f"the image already has a watermark ({earlier.code.hex()}), and a second one would make both unreadable",
-            hint="mark it without a watermark",
+            f"the image already has a watermark ({earlier.code.hex()})",
+            hint="mark it without a watermark, or add --keep-other-watermark to name that image as its source",
         )
         error.code = earlier.code
         raise error

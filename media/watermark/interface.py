@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from ..pixels.pixel_hashing import Pixels
 from .embedding import LEAST_SIDE, check_size, embed
-from .reading import read_whole
+from .reading import DecodedWatermark, read_whole
 from .registration_code import WATERMARK
 from .strength import WatermarkStrength
 
@@ -44,16 +44,19 @@ class BuiltInWatermarks:
 
     field: str = WATERMARK
     strength: WatermarkStrength = WatermarkStrength.NORMAL
+    beside: tuple[DecodedWatermark, ...] = ()
+    """Watermarks that the image already has and keeps. `embed` accepts them, and `read` passes them over."""
 
     def check_size(self, width: int, height: int) -> None:
         check_size(width, height)
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        return embed(pixels, code, strength=self.strength)
+        return embed(pixels, code, strength=self.strength, beside=self.beside)
 
     def read(self, pixels: Pixels) -> bytes | None:
         """Return the code in an image's watermark, or None if none is found. The image must not be cropped or rotated."""
-        found = read_whole(pixels) if min(pixels.width, pixels.height) >= LEAST_SIDE else None
+        kept = [item.code for item in self.beside]
+        found = read_whole(pixels, ignored=kept) if min(pixels.width, pixels.height) >= LEAST_SIDE else None
         return None if found is None else found.code
 
 

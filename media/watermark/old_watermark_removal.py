@@ -13,12 +13,13 @@ import numpy as np
 from .embedding_v1 import MASKING_CONTRAST_MAX
 from .error_correction import encode
 from .high_pass import LumaPlane, blurred, fold, normalized_detail, unfold
-from .reading import search
+from .reading import COPY_SIDES, search
 from .wave_pattern import TILE, Carriers, carriers_of
 
 if TYPE_CHECKING:
     from PIL.Image import Image
 
+    from .reading import DecodedWatermark
     from .straighten_image import StraightenedImage
 
 PLACES_MAX: Final = 12
@@ -36,20 +37,27 @@ Anything stronger is taken to be part of the image.
 """
 
 
-def cancelling_change(grey: Image, code: bytes) -> LumaPlane | None:
-    """Return the change of brightness that cancels the watermark `code` in a grey image, or None if it is not found.
+def cancelling_change(
+    grey: Image, code: bytes, *others: bytes, sides: tuple[int, ...] = COPY_SIDES
+) -> LumaPlane | None:
+    """Return the change of brightness that cancels one watermark with one of these codes, or None if none is found.
 
-    The change has the image's aspect ratio, but not its size.
+    The change has the aspect ratio of the grey image, but not its size. `sides` is as in `reading.read`.
     """
-    for found, view in search(grey, PLACES_MAX):
-        if found.code == code:
-            return -view.to_source(
-                _fitted_pattern(view, carriers_of(encode(np.frombuffer(found.word, np.int8))))
-            )
+    for found, view in search(grey, PLACES_MAX, sides):
+        if found.code in (code, *others):
+            return -pattern_of(found, view)
     return None
 
 
-def _fitted_pattern(view: StraightenedImage, carriers: Carriers) -> LumaPlane:
+def pattern_of(found: DecodedWatermark, view: StraightenedImage, rounds: int = ROUNDS) -> LumaPlane:
+    """Estimate the brightness that the watermark `found` added to the source of `view`. More `rounds` fit better."""
+    return view.to_source(
+        _fitted_pattern(view, carriers_of(encode(np.frombuffer(found.word, np.int8))), rounds)
+    )
+
+
+def _fitted_pattern(view: StraightenedImage, carriers: Carriers, rounds: int) -> LumaPlane:
     """Estimate the brightness pattern that a watermark added to an image, so that it can be subtracted.
 
     `view` is the image, straightened so that the pattern is upright. `carriers` are the watermark's nominal
@@ -63,7 +71,7 @@ def _fitted_pattern(view: StraightenedImage, carriers: Carriers) -> LumaPlane:
     )
     gains, amplitude = np.ones_like(signs), np.zeros(shape, np.float32)
     pattern = unfold(carriers, TILE, shape)
-    for _ in range(ROUNDS):
+    for _ in range(rounds):
         rest = _high_pass(view.light - amplitude * pattern)
         weights = view.inside / (blurred(rest * rest, 1.2) + 0.3)
         effect = _high_pass(envelope * pattern)

@@ -8,7 +8,7 @@ only part of the input, as in a collage or a screenshot of a page.
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -17,12 +17,12 @@ import numpy as np
 from ..pixels.pixel_hashing import decode_if_rotated
 from .autocorrelation_search import placements_in
 from .error_correction import CHECK_BYTES, code_of, encode, nearest_words
-from .high_pass import LumaPlane, faint_detail, fold, grey_of, normalized_detail, working_copy
+from .high_pass import SIDE, LumaPlane, faint_detail, fold, grey_of, normalized_detail, working_copy
 from .straighten_image import StraightenedImage
 from .wave_pattern import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from PIL.Image import Image
 
@@ -77,24 +77,32 @@ class DecodedWatermark:
 
     They are needed to reconstruct the exact pattern, in order to remove it.
     """
+    period: float = field(default=TILE, compare=False)
+    """The distance at which the pattern repeats, in pixels of the image's working copy."""
+    is_upright: bool = field(default=True, compare=False)
+    """Whether the pattern lies where it was embedded, so that no search was needed."""
 
 
-def read(pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES) -> DecodedWatermark | None:
+def read(
+    pixels: Pixels, *, sides: tuple[int, ...] = COPY_SIDES, ignored: Collection[bytes] = ()
+) -> DecodedWatermark | None:
     """Return an image's watermark, or None if it has none or too little of it remains.
 
-    `sides` are the resolutions at which a cropped or rotated watermark is searched for.
+    `sides` are the resolutions at which a cropped or rotated watermark is searched for. Watermarks with one of the
+    `ignored` codes are passed over.
     """
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None
     grey = grey_of(pixels)
-    return read_unmoved(grey) or next((found for found, _ in search(grey, sides=sides)), None)
+    moved = (found for found, _ in search(grey, sides=sides) if found.code not in ignored)
+    return read_unmoved(grey, ignored) or next(moved, None)
 
 
 def read_in_edit(pixels: Pixels) -> DecodedWatermark | None:
     """Return the watermark that an edited image inherited from its original, or None if none is found.
 
     This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
-    crops and collages, because it runs on every image that is marked.
+    crops and collages. facechain itself reads all watermarks (`several_watermarks`), but other programs may call this.
     """
     return read(pixels, sides=COPY_SIDES[:1])
 
@@ -110,32 +118,39 @@ def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result 
     return (None if displayed is None else reader(displayed)) or reader(pixels)
 
 
-def read_whole(pixels: Pixels) -> DecodedWatermark | None:
+def read_whole(pixels: Pixels, *, ignored: Collection[bytes] = ()) -> DecodedWatermark | None:
     """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
     This is much faster than `read`, which also allows for cropping and rotation.
     """
-    return read_unmoved(grey_of(pixels))
+    return read_unmoved(grey_of(pixels), ignored)
 
 
-def read_unmoved(grey: Image) -> DecodedWatermark | None:
+def read_unmoved(grey: Image, ignored: Collection[bytes] = ()) -> DecodedWatermark | None:
     """Return the watermark of a grey Pillow image that was not cropped or rotated, or None if none is found."""
     light = working_copy(grey)
-    return read_working_copy(light, faint_detail(light))
+    return read_working_copy(light, faint_detail(light), ignored)
 
 
-def read_working_copy(light: LumaPlane, detail: LumaPlane) -> DecodedWatermark | None:
+def read_working_copy(
+    light: LumaPlane, detail: LumaPlane, ignored: Collection[bytes] = ()
+) -> DecodedWatermark | None:
     """Do the work of `read_unmoved` for a caller that already has the image's working copy and its `faint_detail`."""
-    return read_upright(detail) or read_upright(normalized_detail(light)[0])
+    return read_upright(detail, ignored) or read_upright(normalized_detail(light)[0], ignored)
 
 
-def read_upright(detail: LumaPlane) -> DecodedWatermark | None:
+def read_upright(detail: LumaPlane, ignored: Collection[bytes] = ()) -> DecodedWatermark | None:
     """Return the watermark of an image that was not cropped or rotated, or None if none is found.
 
     `detail` is the resized image after a high-pass filter, such as the function `faint_detail`.
     """
-    carriers = max((fold(detail, tile) for tile in (TILE, SMALL_TILE)), key=pilot_correlation)
-    return decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
+    folds = ((tile, fold(detail, tile)) for tile in (TILE, SMALL_TILE))
+    clearest_first = sorted(folds, key=lambda item: -pilot_correlation(item[1]))
+    for tile, carriers in clearest_first[: 2 if ignored else 1]:
+        found = decode(carriers[None]) if pilot_correlation(carriers) >= LEAST_AGREEMENT else None
+        if found is not None and found.code not in ignored:
+            return replace(found, period=tile)
+    return None
 
 
 def search(
@@ -156,7 +171,8 @@ def search(
                 view = view.corrected()
             found = decode(view.carriers()[None])
         if found is not None:
-            yield found, view
+            period = TILE * SIDE / math.sqrt(view.source.size)
+            yield replace(found, period=period, is_upright=False), view
 
 
 def pilot_correlation(carriers: Carriers) -> float:

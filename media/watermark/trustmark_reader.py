@@ -20,13 +20,21 @@ _loading: Final = threading.Lock()
 class TrustMarkReader:
     """Reads Adobe's TrustMark watermark from images. The models are loaded when an image first needs them."""
 
-    def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
+    def __init__(
+        self,
+        models: Path | None,
+        warn: Callable[[str], None] = lambda _line: None,
+        *,
+        is_optional: bool = False,
+    ) -> None:
         """Read with the TrustMark models in the folder `models`; None means the `trustmark` package's own folder.
 
-        `warn` is called once with a message if the models fail to load.
+        `warn` is called once with a message if the models fail to load. With `is_optional`, it is not called
+        merely because the package is not installed, unless `models` is given.
         """
         self._models = models
         self._warn = warn
+        self._may_be_missing = is_optional and models is None
         self._opened: TrustMarks | None = None
         self._is_open = False
 
@@ -47,7 +55,8 @@ class TrustMarkReader:
                 try:
                     self._opened = open_trustmarks(self._models)
                 except (MarkError, MissingPackageError) as error:
-                    self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
+                    if not (self._may_be_missing and isinstance(error, MissingPackageError)):
+                        self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:

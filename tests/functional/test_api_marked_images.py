@@ -312,17 +312,19 @@ async def test_a_full_backlog_is_refused_and_a_receipt_does_not_wait_for_ever(
 async def test_a_request_with_an_idempotency_key_can_be_repeated(tmp_path: Path) -> None:
     async with marking_node(tmp_path) as (served, token):
         post = partial(asyncio.to_thread, ask, f"{served.server.url}{PATH}?model=a&watermark=false", token)
-        first, again, other, reused, empty = [
+        first, again, other, reused = [
             await post(make_picture(number).data, {"Idempotency-Key": key})
-            for number, key in ((1, "order-1"), (1, '"order-1"'), (1, "order-2"), (2, "order-1"), (1, '""'))
+            for number, key in ((1, "order-1"), (1, '"order-1"'), (1, "order-2"), (2, "order-1"))
+        ]
+        empty, long = [
+            [await post(make_picture(3).data, {"Idempotency-Key": key}) for _ in range(2)]
+            for key in ("", "k" * 2_000)
         ]
     assert again[:2] == first[:2] != other[:2]
-    assert (reused[0], json.loads(reused[1])["error"]["code"], empty[0]) == (
-        422,
-        "idempotency-key-reused",
-        400,
-    )
-    assert [item.unconfirmed for item in backlogs(tmp_path)] == [2]
+    assert (reused[0], json.loads(reused[1])["error"]["code"]) == (422, "idempotency-key-reused")
+    assert [answer[0] for answer in (*empty, *long)] == [200] * 4
+    assert (empty[0][1] == empty[1][1], long[0][1] == long[1][1]) == (False, True)
+    assert [item.unconfirmed for item in backlogs(tmp_path)] == [5]
 
 
 async def test_an_idle_key_is_forgotten_and_opened_again(

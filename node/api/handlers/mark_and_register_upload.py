@@ -10,7 +10,6 @@ marking and registering.
 from __future__ import annotations
 
 import json
-import re
 import textwrap
 from typing import Final
 
@@ -57,15 +56,18 @@ PARAMETERS: Final = (
         about="whether an image that cannot carry a watermark is marked without one; default: false",
         pattern=_FLAG,
     ),
+    Query(
+        name="keep_other_watermark",
+        about="whether an upright image with another provider's watermark is accepted; default: false",
+        pattern=_FLAG,
+    ),
     Query(name="remove_prompts", about="whether prompts are removed; default: false", pattern=_FLAG),
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
 )
 WAIT: Final = Query(name="wait", about="confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX)
-_KEY_PATTERN: Final = "^[ -~]{1,255}$"
 IDEMPOTENCY_KEY: Final = Query(
     name="Idempotency-Key",
     about="any unique text; for a day, the same request with the same text gets the same file and registration",
-    pattern=_KEY_PATTERN,
 )
 HEADERS: Final = {
     "Facechain-Receipt": "path of the registration's receipt",
@@ -137,6 +139,7 @@ def _choices(request: web.Request) -> MarkChoices:
             remove_prompts=query_flag(request, "remove_prompts", default=False),
             watermark_strength=WatermarkStrength(strength),
             watermark_optional=query_flag(request, "watermark_optional", default=False),
+            keep_other_watermark=query_flag(request, "keep_other_watermark", default=False),
         ),
         idempotency_key=_idempotency_key(request),
     )
@@ -146,16 +149,8 @@ def _choices(request: web.Request) -> MarkChoices:
 
 
 def _idempotency_key(request: web.Request) -> str | None:
-    """Return the header `Idempotency-Key`, if there is one, without the quotes that it may have."""
-    text = request.headers.get(IDEMPOTENCY_KEY.name)
-    if text is None:
-        return None
-    key = text.removeprefix('"').removesuffix('"')
-    if not re.fullmatch(_KEY_PATTERN, key):
-        raise bad_request(
-            IDEMPOTENCY_KEY.name, expected="1 to 255 printable ASCII characters", got=ascii(text[:80])
-        )
-    return key
+    """Return the header `Idempotency-Key` without the quotes that it may have; None if it is missing or empty."""
+    return request.headers.get(IDEMPOTENCY_KEY.name, "").removeprefix('"').removesuffix('"') or None
 
 
 def _model(request: web.Request) -> Model:

@@ -106,9 +106,10 @@ def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> b
 
     If the file `data` has a rotation flag, the pixels are searched both with and without that rotation.
     """
-    from ....media.watermark.reading import read, read_in_file, read_whole
+    from ....media.marks.source_images import read_newest_watermark
+    from ....media.watermark.reading import read, read_whole
 
-    found = read_in_file(data, pixels, read if may_be_cropped else read_whole)
+    found = read_newest_watermark(data, pixels, read if may_be_cropped else read_whole)
     return None if found is None else found.code
 
 

@@ -190,14 +190,15 @@ def _read_pixels(
     """
     from PIL import Image
 
+    from ....media.marks.source_images import read_newest_watermark
     from ....media.pixels.pixel_hashing import decode_image
-    from ....media.watermark.reading import read, read_in_file
+    from ....media.watermark.reading import read_in_file
     from ....media.watermark.registration_code import split_code
 
     pixels = decode_image(data)
     copy = io.BytesIO()
     Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb).save(copy, "JPEG", quality=COPY_QUALITY)
-    watermark = read_in_file(data, pixels, read)
+    watermark = read_newest_watermark(data, pixels)
     code = read_in_file(data, pixels, trustmarks.read) if watermark is None else watermark.code
     start, number = (b"", -1) if code is None else split_code(code)
     return number == record.generator_index and header.seed_commitment.startswith(start), copy.getvalue()

@@ -16,7 +16,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.errors import CertificateError, MarkError, SigningError, WatermarkImpossibleError
+from ....media.errors import (
+    AlreadyWatermarkedError,
+    CertificateError,
+    MarkError,
+    SigningError,
+    WatermarkImpossibleError,
+)
 from ....media.marks.generator_model import Model
 from ...settings.data_dir import DataDir
 from ..auditing.bulk_inputs import read_digest
@@ -111,7 +117,7 @@ class AsyncMarkingClient:
                 first.
             certificate_key: the file with that signer's private key; None if `sign_command` signs.
             sign_command: a program and its arguments. It reads bytes and writes their signature.
-            time_stamp_url: an RFC 3161 authority that time-stamps each image.
+            time_stamp_url: an RFC 3161 authority that time-stamps each image, and any fallbacks after spaces.
             data_dir: where pending registrations are stored, on a persistent local disk. Default:
                 FACECHAIN_DATA_DIR.
             token: the node's API token. Default: FACECHAIN_API_TOKEN, else the data directory's.
@@ -215,7 +221,8 @@ class AsyncMarkingClient:
         """Add a watermark and a signed manifest to an image. Return the file once its registration is queued on disk.
 
         In an edit of an image that this key or a predecessor has marked, the new watermark replaces the old
-        one. A marked file that has not changed is returned as it is, and is not registered again.
+        one, and an edit of a composite is a composite. Another provider's watermark is kept, and named as the
+        source; in an upright, uncropped image, that needs the option `keep_other_watermark`. A marked file that has not changed is returned as it is, and is not registered again.
 
         Args:
             image: a PIL image; an array or tensor of uint8 or of floats from 0 to 1, with its channels first or
@@ -228,12 +235,12 @@ class AsyncMarkingClient:
             publish: upload the file, so that every node serves it.
             perceptual_hash: False keeps that hash off the chain; an edited copy is then found only by its
                 watermark.
-            watermark: False for images that cannot take one: those below 256 pixels a side, or with
-                another provider's.
+            watermark: False for images that cannot take one, such as those below 256 pixels a side.
             options: declares the image only partly generated, removes prompts from a file's metadata, sets
-                the watermark's strength, or leaves the watermark out if the image cannot carry one.
+                the watermark's strength, leaves the watermark out if the image cannot carry one, or accepts
+                another provider's.
             idempotency_key: any unique text. For a day, a call with the same key, image and arguments returns
-                the same file and registers nothing.
+                the same file and registers nothing. An empty key is ignored.
 
         Raises:
             NoWatermarkError: the image cannot carry a watermark.
@@ -425,6 +432,11 @@ def _client_errors() -> Iterator[None]:
     except WatermarkImpossibleError as error:
         advice = f"{error.hint}, or pass options=MarkOptions(watermark_optional=True)"
         raise NoWatermarkError(error.message, advice=advice) from error
+    except AlreadyWatermarkedError as error:
+        advice = error.hint.replace(
+            "add --keep-other-watermark", "pass options=MarkOptions(keep_other_watermark=True)"
+        )
+        raise UsageError(error.message, advice=advice) from error
     except MarkError as error:
         raise _converted(UsageError, error) from error
     except ImageRejected as error:

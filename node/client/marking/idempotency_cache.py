@@ -25,6 +25,7 @@ KEPT_MS: Final = 86_400_000
 KEPT_BYTES_MAX: Final = 2**30
 """Maximum total size of the images kept for retried requests, for each signing key. The oldest are deleted first."""
 KEY_CHARACTERS_MAX: Final = 255
+"""The length up to which release 0.4.0 accepts a key. facechain has no limit now, but other programs may import this."""
 _NONCE_BYTES: Final = 12
 
 
@@ -44,8 +45,6 @@ class RepeatableRequest:
         `options` is a text form of the request's arguments, and `image` is its input image. The saved result
         can be decrypted only if a retry has exactly the same values.
         """
-        if not 0 < len(idempotency_key) <= KEY_CHARACTERS_MAX:
-            raise UsageError(f"An idempotency key must have 1 to {KEY_CHARACTERS_MAX} characters")
         self._name = sha256(json.dumps(["facechain/idempotency-name/v1", idempotency_key]).encode())
         secret = json.dumps(
             ["facechain/idempotency-secret/v1", idempotency_key, options, sha256(image).hex()]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
 
 from ....consensus.withhold_or_erase_requests import Publication
@@ -37,6 +38,33 @@ class MarkRequest:
     options: MarkOptions | None
     idempotency_key: str | None
 
+    def identity(self, size: tuple[int, int]) -> str:
+        """Return the text that must be equal in a retry of this request, for an image of this size.
+
+        Saved results are encrypted under this text, so its form is fixed, and is the one that release 0.4.0 used.
+        A later option is appended only if it differs from its default.
+        """
+        model, options = self.model, "None"
+        if (chosen := self.options) is not None:
+            options = (
+                f"MarkOptions(source_type={_spelled(chosen.source_type, 'SourceType')}, "
+                f"remove_prompts={chosen.remove_prompts!r}, "
+                f"watermark_strength={_spelled(chosen.watermark_strength, 'WatermarkStrength')}, "
+                f"watermark_optional={chosen.watermark_optional!r})"
+            )
+        later = " keep_other_watermark" if chosen is not None and chosen.keep_other_watermark else ""
+        return (
+            f"{size} MarkRequest(model=Model(name={model.name!r}, version={model.version!r}, "
+            f"weights={model.weights!r}), format={self.format!r}, quality={self.quality!r}, "
+            f"publication={_spelled(self.publication, 'Publication')}, watermark={self.watermark!r}, "
+            f"options={options}, idempotency_key={self.idempotency_key!r}){later}"
+        )
+
+
+def _spelled(value: str | None, kind: str) -> str:
+    """Write an option's value for `MarkRequest.identity`. It may be a member of the enumeration `kind`."""
+    return f"<{kind}.{value.upper()}: '{value}'>" if isinstance(value, StrEnum) else repr(value)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _CheckedImage:
@@ -64,9 +92,9 @@ def mark_and_queue(
 ) -> MarkedImage:
     """Label an image as AI-generated, and return the new file once its registration is safely queued on disk."""
     checked, repeatable = _check(marker, image, request.format, request.quality), None
-    if request.idempotency_key is not None:
+    if request.idempotency_key:
         repeatable = RepeatableRequest(
-            request.idempotency_key, f"{checked.size} {request!r}", checked.content()
+            request.idempotency_key, request.identity(checked.size), checked.content()
         )
         with queue.transaction(writes=False) as db:
             if earlier := repeatable.earlier_result(db, now_ms()):
@@ -84,6 +112,8 @@ def mark_and_queue(
         code = marked.watermark if request.watermark else None
         if marked.seed is not None:
             seed, number = marked.seed, split_code(marked.watermark)[1]
+    if marked.is_composite:  # the marker may have found the watermark of a composite in the pixels
+        kind = replace(kind, is_composite=True)
     entry = _entry(marked, kind, seed, number, keep_references=keep_references)
     result = MarkedImage(
         data=marked.data,

@@ -13,6 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
 from ....consensus.base.errors import DecodeError
 from ....consensus.base.exit_codes import ReportedError
 from ....media.files.file_sources import read_path
@@ -24,7 +25,7 @@ from ....media.watermark.registration_code import (
 )
 from ..base.errors import ClientError
 from ..submitting.key_rotation_lookup import predecessors
-from .issued_watermarks_file import has_issued, record_codes
+from .issued_watermarks_file import CLASSIFIED_FILE, has_issued, is_composite, record_codes, record_composite
 from .queue import DATABASE, ImageQueue, queue_folder
 from .queue_move_after_key_rotation import saved_predecessors
 
@@ -50,8 +51,8 @@ The question is an async function that takes a client of the node.
 class OwnImageFinder:
     """Answers whether a watermark or a file comes from an image that one signing key labelled as AI-generated.
 
-    Older keys that this key has replaced through key rotation count too. The class implements the protocol
-    `OwnImages`, and its methods block.
+    Older keys that this key has replaced through key rotation count too. The class implements the protocols
+    `OwnImages` and `KnownComposites`, and its methods block.
     """
 
     def __init__(
@@ -66,6 +67,10 @@ class OwnImageFinder:
         self._key = key
         self._ask = ask
         self._queue = queue
+        self._unanswered: bytes | None = None
+        """The watermark code about which the node was last asked in vain, so that it is not awaited twice."""
+        self.has_lost_records = False
+        """Whether a composite could not be recorded, which is tolerated only without a queue."""
 
     def has_watermark(self, code: bytes) -> bool:
         """Return whether this 8-byte watermark code was issued by the signing key or an older key that it replaced."""
@@ -73,9 +78,36 @@ class OwnImageFinder:
             return True
 
         async def ask(api: NodeApi, keys: tuple[bytes, ...]) -> bool:
-            return self._has_issued(code, keys) or _is_first(await api.watermarked(code), keys)
+            is_own = self._has_issued(code, keys) or _is_first(await api.watermarked(code), keys)
+            self._unanswered = None
+            return is_own
 
+        self._unanswered = code
         return self._node_confirms(ask)
+
+    def is_composite(self, code: bytes) -> bool | None:
+        """Return whether any provider's image with this watermark is a composite; None if that is not known.
+
+        If the data directory does not know the watermark, its oldest registration decides.
+        """
+        known = [is_composite(folder, code) for folder in self._folders(saved_predecessors(self._folder))]
+
+        async def ask(api: NodeApi, _: tuple[bytes, ...]) -> bool:
+            known.extend(map(_declares_composite, (await api.watermarked(code))[:1]))
+            return True
+
+        if set(known) == {None} and code != self._unanswered:
+            self._node_confirms(ask)
+        return None if set(known) == {None} else any(known)
+
+    def record_composite(self, code: bytes) -> None:
+        """Record in the data directory that the image with this watermark is only partly AI-generated."""
+        try:
+            record_composite(self._folder, code)
+        except OSError:
+            if self._queue is not None:
+                raise
+            self.has_lost_records = True
 
     def has_file(self, file_hash: bytes) -> bool:
         """Return whether the signing key, or an older key that it replaced, queued or registered this file hash."""
@@ -105,8 +137,11 @@ class OwnImageFinder:
         return self._queue is not None and self._queue.find(file_hash) is not None
 
     def _has_issued(self, code: bytes, keys: tuple[bytes, ...]) -> bool:
+        return any(has_issued(folder, code) for folder in self._folders(keys))
+
+    def _folders(self, keys: tuple[bytes, ...]) -> Iterator[Path]:
         names = dict.fromkeys((self._folder.name, UNNAMED, *(key.hex() for key in keys)))
-        return any(has_issued(self._folder.with_name(name), code) for name in names)
+        return map(self._folder.with_name, names)
 
     def _node_confirms(
         self, question: Callable[[NodeApi, tuple[bytes, ...]], Coroutine[Any, Any, bool]]
@@ -139,19 +174,33 @@ def recording_watermarks(
     """
     folder = queue_folder(data_dir, author) if author else queue_folder(data_dir, b"") / UNNAMED
 
-    def record() -> None:
+    own = OwnImageFinder(folder, author, ask)
+
+    def record(first_new: int | None = None) -> int:
+        """Record the folder's watermarks, and return how many it has. Those from `first_new` on are classified."""
+        numbers = range(0)
         # Errors are ignored, so that marking also works with a read-only data directory.
         with suppress(ReportedError, DecodeError, OSError):
             numbering = Numbering.decode(read_path(str(out / NUMBERING_FILE), NUMBERING_BYTES_MAX))
             numbers = range(max(numbering.numbers.values(), default=0) + 1)
             if not has_issued(folder, watermark_code(numbering.seed, numbers[-1])):
                 record_codes(folder, numbering.seed, numbers)
+            if first_new is not None and numbers[first_new:] and not own.has_lost_records:
+                record_codes(folder, numbering.seed, numbers[first_new:], CLASSIFIED_FILE)
+        return len(numbers)
 
-    record()
+    count = record()
     try:
-        yield OwnImageFinder(folder, author, ask)
+        yield own
     finally:
-        record()
+        record(count)
+
+
+def _declares_composite(claim: Registration) -> bool | None:
+    """Return whether a registration declares its image only partly AI-generated; None if the node has pruned that."""
+    model, (name, value) = claim.content.get("model"), COMPOSITE_DETAIL
+    details = {} if model == "none" else model.get("details") if isinstance(model, dict) else None
+    return details.get(name) == value if isinstance(details, dict) else None
 
 
 def _is_first(claims: tuple[Registration, ...], keys: tuple[bytes, ...]) -> bool:

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from ....media.watermark.registration_code import NUMBERS
-from .issued_watermarks_file import FILE, record_codes
+from .issued_watermarks_file import CLASSIFIED_FILE, FILE, record_codes
 
 RUN_NUMBERS: Final = 8_192
 """The size of the range of serial numbers that is reserved at a time for images that can share a batch.
@@ -85,5 +85,6 @@ class WatermarkCounter:
         if seed is None or first not in NUMBERS:
             seed, first = secrets.token_bytes(32), secrets.choice(NUMBERS[::RUN_NUMBERS])
         db.execute("UPDATE counter SET seed = ?, free = ?", (seed, first + RUN_NUMBERS))
-        record_codes(self._folder, seed, range(first, first + RUN_NUMBERS))
+        for name in (FILE, CLASSIFIED_FILE):
+            record_codes(self._folder, seed, range(first, first + RUN_NUMBERS), name)
         return seed, first

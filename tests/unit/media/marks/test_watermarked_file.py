@@ -281,3 +281,10 @@ def test_a_webp_keeps_unknown_chunks():
 def test_an_avif_keeps_its_colour_space():
     before = saved("AVIF", FACE, speed=9).replace(b"nclx\0\1\0\x0d", b"nclx\0\x0c\0\x10")
     assert b"nclx\0\x0c\0\x10" in watermark_file(before, CODE)
+
+
+@pytest.mark.parametrize("size", [(256, 256), (480, 283)])
+def test_an_opaque_alpha_channel_does_not_strengthen_the_watermark_of_a_small_image(size):
+    image = FACE.resize(size)
+    plain, with_alpha = (watermark_file(saved("PNG", image.convert(mode)), CODE) for mode in ("RGB", "RGBA"))
+    assert decode_image(with_alpha).rgb == decode_image(plain).rgb
