@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from ...media.verdict.sentence_formatting import sentence, short_hashes
 from ..common.output import columns
-from .audit import comparison_lines, plain_headline
+from .audit import comparison_lines
 from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
 
 if TYPE_CHECKING:
@@ -29,10 +29,14 @@ def detection_lines(item: Detected) -> list[str]:
         return [_line(item)]
     verdict = item.found
     lines = [f"{verdict.finding.value.upper().replace('-', ' ')}: {verdict.headline}", *verdict.notes]
-    if verdict.match is not None and verdict.match.comparison is not None:
-        lines += map(sentence, comparison_lines(verdict.match.comparison))
+    comparison = None if verdict.match is None else verdict.match.comparison
+    if verdict.part is not None:
+        box = verdict.part.box
+        lines.append(f"The part that matches is {box.width}x{box.height} pixels at ({box.left}, {box.top}).")
+    elif comparison is not None and (comparison.regions or comparison.outcome == "same"):
+        lines += map(sentence, comparison_lines(comparison))
     rows = [
-        (signal.layer.label, signal.sure or "", short_hashes(printable_name(plain_headline(signal.text))))
+        (signal.layer.label, signal.sure or "", short_hashes(printable_name(signal.text)))
         for signal in verdict.layers
     ]
     omitted = (

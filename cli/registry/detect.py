@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain detect photo.jpg",
         "facechain detect downloads/ --json",
+        "facechain detect copy.jpg --upload",
         "facechain detect photo.jpg --api https://node.example --trust root.pem --trust-network genesis.json",
     ),
 )
@@ -33,6 +34,11 @@ if TYPE_CHECKING:
     required=True,
     type=click.Path(path_type=Path, exists=True),
 )
+@click.option(
+    "--upload",
+    is_flag=True,
+    help="Send an image to the node if it matches an unpublished one. The author's own node can then compare the two.",
+)
 @trust_lists_option
 @trust_network_option
 @trustmark_models_option
@@ -42,6 +48,7 @@ if TYPE_CHECKING:
 def detect(
     *,
     pictures: tuple[Path, ...],
+    upload: bool = False,
     trust_lists: TrustLists,
     trust_network: str | None,
     trustmark_models: Path | None,
@@ -53,11 +60,11 @@ def detect(
 
     The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
     unsigned metadata, the watermark, an exact match in a node's registry, and a visual match there. You can
-    also name a folder or zip archive. The node receives only hashes, and links in an image are never
-    followed. The rules are in docs/detect.md.
+    also name a folder or zip archive. Without --upload the node receives only hashes. Links in an image are
+    never followed. The rules are in docs/detect.md.
 
     Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
-    a copy of such an image or one that resembles it, 3 wrong usage, 4 the file has no mark and no node
+    a copy of such an image, or one that contains or resembles it, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
     from ...media.files.image_finder import is_folder_or_archive
@@ -75,7 +82,8 @@ def detect(
             pictures,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
-            trustmarks=TrustMarkReader(trustmark_models, notes_at_end()),
+            trustmarks=TrustMarkReader(trustmark_models, notes_at_end(), is_optional=True),
+            upload=upload,
             on_left_out=say_left_out,
         ):
             results.append(item)

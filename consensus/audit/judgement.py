@@ -213,6 +213,7 @@ def judge_copy(
     may_be_copy: bool = True,
     is_similar: bool = True,
     may_be_source: bool = False,
+    is_part: bool = False,
 ) -> Judgement:
     """Derive the result for an unregistered image from the result for a registered image that it matches.
 
@@ -226,6 +227,7 @@ def judge_copy(
             registered image was withdrawn, that is then mentioned, but is not this image's result.
         is_similar: False if only a watermark leads to the registered image.
         may_be_source: the registered image is only partly AI-generated, and may have been made from this one.
+        is_part: only a part of the image matches, and the rest shows something else.
     """
     story = None if original.primary is None else original.primary.story
     if story is None or original.result is Result.UNVOUCHED:
@@ -233,6 +235,8 @@ def judge_copy(
     relation = (
         "altered copy of" if is_confirmed else "resembles" if is_similar else "carries the watermark of"
     )
+    if is_part:
+        relation = "contains" if is_confirmed else "in one part resembles"
     headline = f"{relation} registered image {story.record.pixel_hash.hex()}, {how}"
     is_valid = original.result is Result.VERIFIED
     if is_valid and story.is_composite:
@@ -248,7 +252,7 @@ def judge_copy(
         return found
     if not gaps:
         return replace(found, result=Result.ALTERED, severity=Severity.BAD)
-    it = "it may be an" if is_confirmed else "it"
+    it = "it may be an" if is_confirmed and not is_part else "it"
     return replace(
         found,
         result=Result.CANNOT_TELL,

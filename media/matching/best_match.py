@@ -55,7 +55,8 @@ async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Await
 
     Among the candidates that show the same image, the earliest registered wins. The oldest are compared as
     well as the nearest, so that nobody can claim an image by registering copies of it, however many. Failing
-    that, the oldest of those with about the smallest edited area wins. Candidates whose pixels are
+    that, the oldest of those with about the smallest edited area wins, and a match of the whole image
+    comes before one of a part. Candidates whose pixels are
     unavailable come last, closest hash first.
     """
     distinct: dict[bytes, N] = {}
@@ -63,7 +64,7 @@ async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Await
         known = distinct.setdefault(item.pixel_hash, item)
         distinct[item.pixel_hash] = min(known, item, key=lambda other: other.height)
     by_age = sorted(enumerate(distinct.values()), key=lambda pair: pair[1].height)
-    changed: list[tuple[float, C]] = []
+    changed: list[tuple[bool, float, C]] = []
     unseen: dict[int, C] = {}
     skipped: list[N] = []
     for age, (rank, item) in enumerate(by_age):
@@ -74,13 +75,13 @@ async def choose_best_match(nominated: Iterable[N], examine: Callable[[N], Await
         elif found.comparison is None:
             unseen[rank] = found
         elif found.comparison.outcome is ComparisonOutcome.CHANGED:
-            changed.append((found.comparison.changed_share, found))
+            changed.append((found.comparison.part is not None, found.comparison.changed_share, found))
         elif found.comparison.outcome is ComparisonOutcome.SAME:
             older = [other for other in skipped if other.height < item.height]
             return await _first_same(older[: NOMINATED_MAX - COMPARED_MAX], examine) or found
     if changed:
-        least = min(share for share, _ in changed)
-        return next(found for share, found in changed if share <= least * CHANGED_SHARE_TIE)
+        is_part, least = min(item[:2] for item in changed)
+        return next(item[2] for item in changed if item[:2] <= (is_part, least * CHANGED_SHARE_TIE))
     return unseen[min(unseen)] if unseen else None
 
 

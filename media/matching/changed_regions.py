@@ -35,8 +35,8 @@ def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array,
     for left, top, across, down, _ in cv2.connectedComponentsWithStats(changed.astype(np.uint8))[2][
         1:
     ].tolist():
-        corners = _corners(left / width, top / height, (left + across) / width, (top + down) / height)
-        yield _mapped(placement, corners), corners
+        corners = corners_of(left / width, top / height, (left + across) / width, (top + down) / height)
+        yield mapped(placement, corners), corners
 
 
 def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
@@ -48,18 +48,18 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
     image that is only a part of it.
     """
     luma = image.luma
-    placed = _mapped(placement, _corners(0, 0, 1, 1))
+    placed = mapped(placement, corners_of(0, 0, 1, 1))
     inside = np.zeros(luma.shape, np.uint8)
     cv2.fillConvexPoly(inside, np.rint((to_pixels(luma) @ placed)[:2].T).astype(np.int32), (1,))
     outside = cv2.dilate(inside, np.ones((7, 7))) == 0
     if outside.mean() < ADDED_SHARE_MIN:
         return
-    if _plain_share(luma[outside]) >= PLAIN_SHARE_MIN:
+    if plain_pixels(luma[outside]).mean() >= PLAIN_SHARE_MIN:
         return
     (left, top), (right, bottom) = placed[:2].min(axis=1).clip(0, 1), placed[:2].max(axis=1).clip(0, 1)
     for side in ((0, 0, 1, top), (0, bottom, 1, 1), (0, top, left, bottom), (right, top, 1, bottom)):
         if min(side[2] - side[0], side[3] - side[1]) > 0.01:
-            yield _corners(*side), _mapped(np.linalg.inv(placement), _corners(*side))
+            yield corners_of(*side), mapped(np.linalg.inv(placement), corners_of(*side))
 
 
 def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
@@ -72,19 +72,22 @@ def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
     return left, top, right, bottom
 
 
-def _plain_share(luma: Array) -> float:
-    counts = np.bincount(luma, minlength=256)
+def plain_pixels(luma: Array) -> Array:
+    """Return which values of a flat array of 8-bit pixels have one of its two most common shades of grey."""
+    counts, is_plain = np.bincount(luma, minlength=256), np.zeros(256, bool)
     for _ in range(2):
         tone = int(np.convolve(counts, np.ones(TONE_LEVELS), "valid").argmax())
-        counts[tone : tone + TONE_LEVELS] = 0
-    return float(1 - counts.sum() / len(luma))
+        counts[tone : tone + TONE_LEVELS], is_plain[tone : tone + TONE_LEVELS] = 0, True
+    return is_plain[luma]
 
 
-def _mapped(placement: Array, corners: Array) -> Array:
+def mapped(placement: Array, corners: Array) -> Array:
+    """Return where a placement puts the points `corners`."""
     points = placement @ corners
-    mapped: Array = points / points[2]
-    return mapped
+    moved: Array = points / points[2]
+    return moved
 
 
-def _corners(left: float, top: float, right: float, bottom: float) -> Array:
+def corners_of(left: float, top: float, right: float, bottom: float) -> Array:
+    """Return the corners of a rectangle, as columns of homogeneous coordinates."""
     return np.array([[left, right, right, left], [top, top, bottom, bottom], [1, 1, 1, 1]], np.float64)

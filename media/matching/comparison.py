@@ -49,6 +49,8 @@ the image. A small unedited area must agree more closely, because small parts of
 CHANGED_SHARE_MAX: Final = 0.5
 AGREEING_SHARE_MIN: Final = 0.25
 REGIONS_MAX: Final = 16
+FRAMED_SHARE_MAX: Final = 0.7
+"""An answer mentions the frame or page around a copy if the copy covers at most this fraction of the image."""
 
 
 class ComparisonOutcome(StrEnum):
@@ -84,6 +86,21 @@ class Region:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """The part of an image that matches a registered one, where the rest of the image shows something else."""
+
+    box: Box
+    percent: int
+    """How much of the image's area the part covers, from 1 to 99."""
+    is_edited: bool = False
+    """Whether the part differs from the registered image in places."""
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the part as a JSON object, which has no fractions and can therefore be signed."""
+        return {"box": asdict(self.box), "percent": self.percent, "edited": self.is_edited}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
     """The result of comparing an image with the original (the "reference") of which it may be a copy."""
 
@@ -100,6 +117,10 @@ class Comparison:
     """Degrees by which the image is turned clockwise from the original, after any mirroring; -180 to 180."""
     lacks_detail: bool = False
     """True if no match was found, but one of the images is so plain that even a true copy might not have matched."""
+    part: Part | None = None
+    """Where the original lies, if the image also shows something else; a frame or a page of text does not count."""
+    is_framed: bool = False
+    """Whether much of the image was taken for a frame or a page around the original."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the comparison as a JSON object."""
@@ -111,6 +132,9 @@ class Comparison:
             "reference_size": list(self.reference_size),
             "mirrored": self.is_mirrored,
             "rotation_degrees": self.rotation_degrees,
+            "part": None if self.part is None else self.part.as_json(),
+            "framed": self.is_framed,
+            "lacks_detail": self.lacks_detail,
         }
 
 
@@ -261,6 +285,7 @@ def _describe(
     reference_size: tuple[int, int],
 ) -> Comparison:
     from .changed_regions import added_areas, bounds, changed_areas
+    from .matched_part import matched_area
 
     def box(edges: tuple[int, int, int, int]) -> Box:
         left, top, right, bottom = edges
@@ -272,6 +297,9 @@ def _describe(
     ]
     regions.sort(key=lambda region: -region.image.width * region.image.height)
     (a, b, _), (c, d, _) = placement[:2].tolist()
+    area = matched_area(image, placement, differences.changed)
+    percent = min(max(round(100 * area.share), 1), 99)
+    part = Part(box=box(bounds(area.corners, image_size)), percent=percent, is_edited=area.is_edited)
     return Comparison(
         outcome=ComparisonOutcome.CHANGED if regions else ComparisonOutcome.SAME,
         image_size=image_size,
@@ -280,4 +308,6 @@ def _describe(
         changed_share=math.ceil(differences.changed_share * 10_000) / 10_000,
         is_mirrored=a * d < b * c,
         rotation_degrees=round(math.degrees(math.atan2(-b * image_size[0], d * image_size[1])), 1) + 0.0,
+        part=part if area.has_other_content else None,
+        is_framed=not area.has_other_content and area.share <= FRAMED_SHARE_MAX,
     )

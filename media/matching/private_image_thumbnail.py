@@ -34,7 +34,8 @@ def compare_with_reference(image: Pixels, reference: bytes) -> Comparison | None
     """Compare an image with the thumbnail of a registered image that its author keeps private.
 
     Return None if the thumbnail is damaged. The result omits where and how much the images differ. Otherwise
-    an attacker who has part of the private image could reconstruct the rest by trial and error.
+    an attacker who has part of the private image could reconstruct the rest by trial and error. It does say
+    which part of `image` is the copy, as one rectangle.
     """
     try:
         found = compare(image, decode_image(reference))

@@ -15,8 +15,14 @@ from ...consensus.audit.revocation import Cause
 from ...consensus.withhold_or_erase_requests import Publication
 from ..marks.facts.fact_types import FileFacts, Presence
 from ..matching.false_match_rate import describe_false_match_chance
-from .metadata_signals import check_manifest, check_metadata
-from .registry_signals import check_registry, check_watermark, registry_skipped, unregistered_watermark
+from .metadata_signals import check_manifest, check_metadata, trusted_signer
+from .registry_signals import (
+    check_registry,
+    check_watermark,
+    describe_other_watermark,
+    registry_skipped,
+    unregistered_watermark,
+)
 from .results import Confidence, Detection, Finding, Signal, SignalResult, VerdictRegistration
 from .sentence_formatting import sentence
 
@@ -92,9 +98,10 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
             watermark = replace(watermark, finding=Finding.CANNOT_TELL, text=f"not read: {lookup.reason}")
         found = conclude((*own, watermark, *registry_skipped(lookup.reason)))
         return replace(found, file=file, not_checked=omitted)
-    found = conclude((*own, check_watermark(lookup), *check_registry(lookup)))
+    signer = "" if lookup.provenance is None else trusted_signer(file.manifest, lookup.provenance.claimed_as)
+    found = conclude((*own, check_watermark(lookup), *check_registry(lookup, signer)))
     primary, notes = lookup.judgement.primary, found.notes
-    notes += tuple(_match_notes(lookup))
+    notes += (*map(describe_other_watermark, lookup.others), *_match_notes(lookup))
     if (note := _file_note(lookup)) is not None:
         notes += (note,)
     registration = None
@@ -113,8 +120,9 @@ def _match_notes(lookup: Lookup) -> Iterator[str]:
     if match.comparison is None and not match.has_watermark:
         size = (provenance.header.width, provenance.header.height)
         yield describe_false_match_chance(lookup.visual.images, size)
-    if lookup.older:
-        first = min(lookup.older, key=lambda item: (item.comparison is None, item.height))
+    named = {item.candidate.pixel_hash for item in lookup.others}
+    if older := [item for item in lookup.older if item.pixel_hash not in named]:
+        first = min(older, key=lambda item: (item.comparison is None, item.height))
         how = (
             "has a similar perceptual hash, and was not compared"
             if first.comparison is None
@@ -135,7 +143,10 @@ def _file_note(lookup: Lookup) -> str | None:
         return "The registered file was erased from the nodes. That does not withdraw its registration."
     is_open = lookup.match is not None and lookup.match.comparison is None and not lookup.match.lacks_detail
     if is_open and story.publication is Publication.UNPUBLISHED:
-        return "The registered file is not published. Its author's own node may be able to confirm the match."
+        return (
+            "The registered file is not published. Its author's own node may be able to confirm the match if you send "
+            "it the image, on its page /detect or with `facechain detect --upload`."
+        )
     return None
 
 
@@ -214,6 +225,10 @@ def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:
         )
         why = "the node does not hold that file" if is_published else "that file is not published"
         yield f"The image was not compared with the registered one, because {why}."
+    if lookup.match is not None and lookup.match.comparison is not None and lookup.match.comparison.is_framed:
+        yield "What surrounds the match looks like a frame or a page, and nothing is known about it."
+    if lookup.is_compared_by_node:
+        yield "The node compared the pixels with a file that it does not hand out, so its result was not verified."
     for reason in lookup.judgement.reasons:
         if reason.cause is Cause.SEARCH_INCOMPLETE:
             yield sentence(f"A registration may have been missed: {reason.text}")

@@ -69,16 +69,18 @@ class AuditedImage:
         """Return the watermark in the image's pixels, or None if none is found. This is slow, so call it in a thread.
 
         facechain's own watermark is tried first. If `trustmarks` is given, Adobe's TrustMark watermark is
-        tried next.
+        tried next. If the image has several of facechain's, the result lists the rest in `others`.
         """
-        from ..watermark.reading import read, read_in_file
+        from ..watermark.reading import read_in_file
+        from ..watermark.several_watermarks import read_all
         from .registry_search import Watermark
 
         if self.pixels is None:
             return None
-        found = read_in_file(self.data, self.pixels, read)
+        found = read_in_file(self.data, self.pixels, lambda pixels: read_all(pixels) or None)
         if found is not None:
-            return Watermark(code=found.code, errors=found.errors)
+            first, *others = (Watermark(code=item.code, errors=item.errors) for item in found)
+            return replace(first, others=tuple(others))
         code = None if trustmarks is None else read_in_file(self.data, self.pixels, trustmarks.read)
         return None if code is None else Watermark(code=code, is_trustmark=True)
 

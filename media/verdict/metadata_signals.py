@@ -60,6 +60,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
     what, who, caveat = _origin_words(manifest), _signer(step), _caveat(manifest)
     signed = f"signed it{on_date(step.time)}" + (f" using {step.software[0]}" if step.software else "")
     model = f" (model: {step.model})" if is_synthetic and step.model else ""
+    camera = f" ({step.camera})" if step.camera and not manifest.sources else ""
     headline = (
         f"This image is {what}{model}, according to {who}, who {signed}{'; ' if caveat else ''}{caveat}."
     )
@@ -72,13 +73,19 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
     return SignalResult(
         layer=Signal.MANIFEST,
         finding=finding,
-        text=f"{who} signed that it is {what} ({', '.join(manifest.sources) or step.camera}); {caveat or 'it is unchanged since'}",
+        text=f"{who} signed that it is {what}{camera}; {caveat or 'it is unchanged since'}",
         sure=_confidence(manifest),
         headline=headline,
         note=f"In its Content Credentials, {who} states that it is {what}{model}{'; ' if caveat else ''}{caveat}.",
         confirmed=False if finding is Finding.ALTERED else None,
         is_camera=manifest.origin is Origin.CAMERA,
     )
+
+
+def trusted_signer(manifest: ManifestFacts, claim: str) -> str:
+    """Return the trusted signer whose intact manifest says that the image is `claim`, such as "AI-generated"; else ""."""
+    step = manifest.origin_step
+    return _signer(step) if step and manifest.is_origin_trusted and _origin_words(manifest) == claim else ""
 
 
 def check_metadata(file: FileFacts) -> SignalResult:
@@ -93,7 +100,7 @@ def check_metadata(file: FileFacts) -> SignalResult:
     is_synthetic = bool(tools) or source in SYNTHETIC
     what = SYNTHETIC.get(source or "", "AI-generated") if is_synthetic else _other_words([source or ""])
     found = [f"{label.tool} in the {label.field}" for label in file.labels]
-    found += [f"the source type {source}"] if source else []
+    found += [f"a label that says it is {SYNTHETIC.get(source) or _other_words([source])}"] if source else []
     metadata = f"unsigned metadata ({tools})" if tools else "unsigned metadata"
     stated = f"This image is {what}, according to its {metadata}, which anybody can write."
     note = f"Its {metadata}, which anybody can write, states that it is {what}."

@@ -14,7 +14,7 @@ from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.judgement import Judgement, judge_copy, not_found
 from ...consensus.audit.revocation import Cause, Reason, Severity
 from ..matching.best_match import COMPARED_MAX, NOMINATED_MAX, choose_best_match
-from ..matching.comparison import Comparison, ComparisonOutcome
+from ..matching.comparison import Comparison, ComparisonOutcome, Part
 from ..matching.false_match_rate import false_match_chance
 
 if TYPE_CHECKING:
@@ -47,6 +47,8 @@ class Watermark:
     is_trustmark: bool = False
     errors: float = field(default=0.0, compare=False)
     """The fraction of the watermark's bits that error correction had to fix; 0 if that is not known."""
+    others: tuple[Watermark, ...] = field(default=(), compare=False)
+    """Further watermarks that were read from the same image."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,8 +90,13 @@ class Candidate:
         return None if self.comparison is None else self.comparison.outcome
 
     @property
+    def part(self) -> Part | None:
+        """Where this registered image lies in the checked one, if that also shows something else."""
+        return None if self.comparison is None else self.comparison.part
+
+    @property
     def is_confirmed(self) -> bool:
-        """Whether the checked image is confirmed to be a copy of this registered image.
+        """Whether the checked image, or its `part`, is confirmed to be a copy of this registered image.
 
         It is confirmed if the pixel comparison finds the two the same. If some regions differ, the checked
         image could show something else on the same backdrop. It is then confirmed only if it also carries the
@@ -119,6 +126,19 @@ class VisualSearch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WatermarkedImage:
+    """A registered image to which one of several watermarks in the checked image leads."""
+
+    watermark: Watermark
+    candidate: Candidate
+    judgement: Judgement
+    """The result of verifying the registered image's registrations."""
+    provenance: Provenance
+    result: Result
+    """The outcome of verifying the registration that `provenance` describes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Lookup:
     """The result of searching the ledger for an image, or for a registered image that it is a copy of."""
 
@@ -137,6 +157,10 @@ class Lookup:
     named: Candidate | None = None
     """The registered image that the checked image's watermark refers to, or None if no such image was found."""
     visual: VisualSearch = VisualSearch()
+    others: tuple[WatermarkedImage, ...] = ()
+    """The registered images that the checked image's further watermarks refer to."""
+    is_compared_by_node: bool = False
+    """Whether a client took the result of a pixel comparison from a node, instead of making it itself."""
 
     @property
     def provenance(self) -> Provenance | None:
@@ -162,6 +186,11 @@ class Lookup:
             and item.pixel_hash != self.match.pixel_hash
             and item.outcome in {None, ComparisonOutcome.SAME}
         )
+
+    def comparisons(self) -> dict[bytes, Comparison]:
+        """Return every pixel comparison that was made, by the hash of the registered file."""
+        found = (*self.visual.nominated, *(item.candidate for item in self.others), self.named, self.match)
+        return {item.file_hash: item.comparison for item in found if item and item.comparison}
 
     def match_json(self) -> dict[str, Any] | None:
         """Return JSON about the registered image that the checked one copies or resembles, or None if there is none."""
@@ -252,16 +281,12 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
     """
     exact = await registry.judge_exact()
     watermark = await registry.read_watermark() if always_read_watermark or not exact.claims else None
-    named = () if watermark is None else await registry.named_by(watermark.code)
+    visual = VisualSearch() if exact.claims else await registry.search_visually()
+    found = await _follow_watermarks(registry, Lookup(judgement=exact, watermark=watermark, visual=visual))
     if exact.claims:
-        own = {claim.story.record.pixel_hash for claim in exact.claims if claim.story is not None}
-        first = min(named, key=lambda item: item.pixel_hash not in own, default=None)
-        return Lookup(judgement=exact, watermark=watermark, named=first)
-    visual = await registry.search_visually()
-    closest = await _closest_named(registry, named, visual)
-    found = Lookup(judgement=exact, watermark=watermark, named=closest, visual=visual)
+        return found
     gaps = () if exact.search is None else exact.search.gaps(registry.network_id)
-    for ranked in await _ranked(registry, closest, visual.best):
+    for ranked in await _ranked(registry, found.named, visual.best):
         original = await registry.judge_original(ranked)
         if _is_proven(ranked, original):
             candidate = await _with_source_type(registry, ranked, original)
@@ -276,6 +301,7 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
                 or (candidate.comparison is None and not candidate.may_be_source),
                 is_similar=candidate.distance is not None or candidate.comparison is not None,
                 may_be_source=candidate.may_be_source,
+                is_part=candidate.part is not None,
             )
             return _with_other_watermark(replace(found, judgement=judgement, match=candidate))
     if not visual.is_complete:
@@ -305,6 +331,52 @@ async def list_originals(registry: Registry, lookup: Lookup) -> list[Candidate]:
         if found.outcome in {ComparisonOutcome.SAME, ComparisonOutcome.CHANGED}:
             kept.append(await _with_source_type(registry, found, original))
     return [item for item in kept if not item.may_be_source]
+
+
+async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
+    """Add to `found` the registered images that the checked image's watermarks refer to.
+
+    Of several, the image itself or else the best match becomes `named`. Among equally good ones, that is the
+    newest, because it inherited the other watermarks from its sources.
+    """
+    if found.watermark is None:
+        return found
+    own = {claim.story.record.pixel_hash for claim in found.judgement.claims if claim.story is not None}
+    images = []
+    for watermark in (found.watermark, *found.watermark.others):
+        named = await registry.named_by(watermark.code)
+        candidate = next((item for item in named if item.pixel_hash in own), None)
+        if own and not found.watermark.others:
+            candidate = candidate or next(iter(named), None)
+        candidate = candidate or await _closest_named(registry, named, found.visual)
+        if candidate is None:
+            continue
+        if not found.watermark.others:
+            return replace(found, named=candidate)
+        original = (
+            found.judgement if candidate.pixel_hash in own else await registry.judge_original(candidate)
+        )
+        if original.primary and (story := original.primary.story) and _is_proven(candidate, original):
+            images.append(
+                WatermarkedImage(
+                    watermark=watermark,
+                    candidate=candidate,
+                    judgement=original,
+                    provenance=story,
+                    result=original.primary.result,
+                )
+            )
+    if not images:
+        return found
+    first, *others = sorted(
+        images,
+        key=lambda item: (
+            item.candidate.pixel_hash not in own,
+            _rank(item.candidate),
+            -item.provenance.height,
+        ),
+    )
+    return replace(found, watermark=first.watermark, named=first.candidate, others=tuple(others))
 
 
 async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:
@@ -345,7 +417,7 @@ async def _closest_named(
         if found.comparison is not None and found.comparison.lacks_detail:
             found = replace(found, comparison=None, lacks_detail=True)
         compared.append(found)
-        if compared[-1].outcome is ComparisonOutcome.SAME:
+        if found.outcome is ComparisonOutcome.SAME and found.part is None:
             break
     return min(compared, key=_rank, default=None)
 
@@ -376,9 +448,10 @@ async def _ranked(registry: Registry, named: Candidate | None, similar: Candidat
 
 def _rank(candidate: Candidate) -> tuple[bool, ...]:
     return (
-        candidate.outcome is not ComparisonOutcome.SAME,
+        candidate.outcome is not ComparisonOutcome.SAME or candidate.part is not None,
         not candidate.is_confirmed,
         candidate.outcome is ComparisonOutcome.DIFFERENT,
+        candidate.part is not None,
     )
 
 

@@ -6,6 +6,7 @@ registered, and whether it looks like a registered image.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -14,11 +15,11 @@ from ...consensus.audit.revocation import Cause
 from ..marks.generator_model import model_label, version_in
 from ..matching.comparison import ComparisonOutcome
 from .results import Confidence, Finding, Signal, SignalResult
-from .sentence_formatting import on_date, sentence
+from .sentence_formatting import on_date, sentence, share_and_place
 
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
-    from .registry_search import Candidate, Lookup, Watermark
+    from .registry_search import Candidate, Lookup, Watermark, WatermarkedImage
 
 _FINDINGS: Final = {
     Result.VERIFIED: Finding.MARKED,
@@ -38,8 +39,11 @@ _MAY_BE_SOURCE: Final = (
 )
 
 
-def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
-    """Turn the search for an image on the ledger into the results of two checks: exact match and visual match."""
+def check_registry(lookup: Lookup, signer: str = "") -> tuple[SignalResult, SignalResult]:
+    """Turn the search for an image on the ledger into the results of two checks: exact match and visual match.
+
+    `signer` names a trusted signer whose valid manifest in the checked file says the same as the registration.
+    """
     judgement, match, provenance = lookup.judgement, lookup.match, lookup.provenance
     pixels, visual = registry_results(judgement.result, judgement.headline, is_alike=match is not None)
     if provenance is None:
@@ -51,7 +55,9 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
             visual = replace(visual, text="none among the images that were searched, which were not all")
         return replace(pixels, headline=headline), visual
     if match is None:
-        headline = _describe_exact(lookup, provenance)
+        headline = _describe_exact(lookup, provenance, signer)
+        if lookup.judgement.result is Result.VERIFIED:
+            pixels = replace(pixels, text=_exact_text(lookup, provenance))
         if provenance.has_covered_faces and pixels.finding is Finding.MARKED:
             pixels = replace(pixels, finding=Finding.OTHERWISE)
         return replace(pixels, headline=headline, note=headline), visual
@@ -62,6 +68,9 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
         text = (
             "another registered image is similar too" if is_other else "none; only the watermark leads to one"
         )
+        if match.comparison is not None:
+            what = "these pixels match" if match.part is None else "a part of this image matches"
+            text = f"{what} the registered image; the watermark led to it, not the perceptual hash"
         visual = SignalResult(layer=Signal.LOOK, finding=Finding.NOT_FOUND, text=text)
     return pixels, visual
 
@@ -86,6 +95,24 @@ def check_watermark(lookup: Lookup) -> SignalResult:
     if match is None:
         return replace(found, headline=_describe_exact(lookup, provenance))
     return _about_match(found, lookup, match, provenance)
+
+
+def describe_other_watermark(other: WatermarkedImage) -> str:
+    """Return sentences about the registered image to which a further watermark in the checked image leads."""
+    candidate, against = (
+        other.candidate,
+        objections(other.judgement.primary.reasons if other.judgement.primary else ()),
+    )
+    carries = f"It also carries the watermark of an image that {_registered_as(other.provenance)}"
+    if candidate.comparison is None:
+        compared = "The two were not compared."
+    elif candidate.outcome is ComparisonOutcome.DIFFERENT:
+        compared = "A comparison does not confirm that one was made from the other."
+    elif candidate.part is not None:
+        compared = f"That image fills {share_and_place(candidate.part, candidate.comparison.image_size)}."
+    else:
+        compared = "A comparison confirms that one was made from the other."
+    return f"{sentence(f'{carries}; {against}' if against else carries)} {compared}"
 
 
 def unregistered_watermark(watermark: Watermark | None) -> SignalResult:
@@ -203,21 +230,43 @@ def _about_match(
     ):
         found = replace(found, finding=Finding.CANNOT_TELL, sure=None)
     caveats = _objections_to_other(lookup, provenance)
+    subject = "This image" if match.part is None else "A part of this image"
     if match.has_watermark and match.comparison is None:
         note = f"This image carries the watermark of an image that {_registered_as(provenance)}{caveats}"
         headline = f"{sentence(note)} {_without_comparison(lookup, match, provenance)}"
     elif match.may_be_source:
-        resembles = f"This image resembles one that {_registered_as(provenance)}"
+        resembles = f"{subject} resembles one that {_registered_as(provenance)}"
         note = f"{sentence(resembles + caveats)} {_MAY_BE_SOURCE}"
         headline = f"{sentence(resembles + _doubt(lookup, match) + caveats)} {_MAY_BE_SOURCE}"
     else:
         partly = f" as {provenance.claimed_as}" if provenance.is_composite else ""
         when = on_date(provenance.block_time_ms)
-        resembles = f"This image resembles one that {_author(provenance)} registered{partly}{when}"
+        resembles = f"{subject} resembles one that {_author(provenance)} registered{partly}{when}"
         note, headline = resembles + caveats, resembles + _doubt(lookup, match) + caveats
     if match.is_confirmed:
         headline = _describe_copy(lookup, match, provenance)
-    return replace(found, headline=sentence(headline), note=sentence(note), confirmed=match.is_confirmed)
+    headline = " ".join((sentence(headline), *_limits(lookup, match, provenance)))
+    return replace(found, headline=headline, note=sentence(note), confirmed=match.is_confirmed)
+
+
+def _limits(lookup: Lookup, match: Candidate, provenance: Provenance) -> Iterator[str]:
+    """Yield sentences on what the comparison with `match` leaves open: the rest of the image, or small edits."""
+    comparison, header = match.comparison, provenance.header
+    if comparison is None:
+        return
+    if (part := comparison.part) is not None:
+        edited = ", and differs from the registered image in places" if part.is_edited else ""
+        yield f"That part is {share_and_place(part, comparison.image_size)}{edited}."
+        if any(item.candidate.is_confirmed for item in lookup.others):
+            yield "Other registered images were found in it too, and nothing is known about the rest."
+        else:
+            yield "Nothing is known about the rest."
+    elif (
+        match.is_confirmed
+        and match.outcome is ComparisonOutcome.SAME
+        and max(comparison.reference_size) < max(header.width, header.height)
+    ):
+        yield "Only a small version of the original was compared, so small edits may be missed."
 
 
 def _without_comparison(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:
@@ -238,7 +287,7 @@ def _without_comparison(lookup: Lookup, match: Candidate, provenance: Provenance
         hashes = "The perceptual hash does not confirm that"
     else:
         hashes = "Their perceptual hashes do not agree"
-    return f"{hashes}, and {pixels}: it may be a copy, or another image into which the watermark was copied."
+    return f"{hashes}, and {pixels}: it may be a copy, contain one, or be another image into which the watermark was copied."
 
 
 def _registered_as(provenance: Provenance) -> str:
@@ -246,10 +295,24 @@ def _registered_as(provenance: Provenance) -> str:
     return f"{_author(provenance)} registered as {provenance.claimed_as}{when}{_model(provenance)}"
 
 
-def _describe_exact(lookup: Lookup, provenance: Provenance) -> str:
+def _exact_text(lookup: Lookup, provenance: Provenance) -> str:
+    """Return the result of the exact match for a valid registration, which is a claim and not a verified fact."""
+    primary = lookup.judgement.primary
+    recoded = "; the file was re-encoded since" if primary and primary.verdict.is_recoded else ""
+    return (
+        f"{_author(provenance)} registered these pixels as {provenance.claimed_as}{recoded}{_caveats(lookup)}"
+    )
+
+
+def _describe_exact(lookup: Lookup, provenance: Provenance, signer: str = "") -> str:
     if not _is_valid(lookup):
         return sentence(f"This image {_was_registered(lookup, provenance)}")
     reproduced = ", and an auditor has reproduced it" if provenance.attestations else ""
+    if signer and provenance.author_name is None:
+        # The signer need not be the one who registered the file, so the two statements stay apart.
+        registered = f"It was registered{on_date(provenance.block_time_ms)}{_model(provenance)}{reproduced}"
+        stated = f"This image is {provenance.claimed_as}, according to {signer}, who signed it."
+        return f"{stated} {sentence(registered + _caveats(lookup))}"
     return sentence(
         f"This image is {provenance.claimed_as}, {_according_to(provenance, 'it')}{reproduced}{_caveats(lookup)}"
     )
@@ -257,11 +320,12 @@ def _describe_exact(lookup: Lookup, provenance: Provenance) -> str:
 
 def _describe_copy(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:
     copy = "a copy" if match.outcome is ComparisonOutcome.SAME else "an edited copy"
+    start = f"This is {copy} of" if match.part is None else "This image contains"
     if not _is_valid(lookup):
-        return f"This is {copy} of an image that {_was_registered(lookup, provenance)}"
+        return f"{start} an image that {_was_registered(lookup, provenance)}"
     what = "a partly AI-generated image" if provenance.is_composite else "an AI-generated image"
     what = provenance.claimed_as if provenance.has_replaced_faces else what
-    return f"This is {copy} of {what}, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
+    return f"{start} {what}, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
 
 
 def _doubt(lookup: Lookup, match: Candidate) -> str:
@@ -271,6 +335,8 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
     """
     if match.comparison is None:
         doubt = ", but that image is not available for comparison"
+    elif match.part is not None:
+        doubt = ", but that image's watermark was not found in it"
     elif match.outcome is ComparisonOutcome.SAME:
         doubt = ""
     elif not match.comparison.regions:  # comparisons with an unpublished image omit the regions
@@ -332,6 +398,8 @@ def _author(provenance: Provenance) -> str:
 
 
 def _model(provenance: Provenance) -> str:
+    if provenance.has_covered_faces:
+        return ""
     if provenance.model is None:
         return " (no model named)"
     stage = provenance.model.stage

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.combine_registrations import Result
     from ...consensus.audit.extract_provenance import Provenance
     from ..marks.facts.fact_types import FileFacts
+    from ..matching.comparison import Part
     from .registry_search import Candidate, Lookup
 
 
@@ -195,7 +196,7 @@ class Detection:
     """One or two sentences: what the image is, who says so, when, and with which model."""
     layers: tuple[SignalResult, ...]
     confirmed: bool | None = None
-    """Whether a pixel comparison confirmed that the image is a copy of a registered one.
+    """Whether a pixel comparison confirmed that the image, or its `part`, is a copy of a registered one.
 
     None if the verdict does not rest on such a match.
     """
@@ -213,8 +214,15 @@ class Detection:
         """The registered image that this one is a copy of or resembles, with the comparison of the two."""
         return None if self.lookup is None else self.lookup.match
 
+    @property
+    def part(self) -> Part | None:
+        """The part of the image that `match` is about, if the image also shows something else."""
+        return None if self.match is None else self.match.part
+
     def as_json(self) -> dict[str, Any]:
         """Return the verdict as the JSON object of `facechain detect --json` and `POST /v1/detect`."""
+        others = () if self.lookup is None else self.lookup.others
+        comparisons = {} if self.lookup is None else self.lookup.comparisons()
         return {
             "result": self.finding.value,
             "sure": self.sure,
@@ -232,6 +240,19 @@ class Detection:
                 for item in self.layers
             ],
             "registration": None if self.registration is None else self.registration.as_json(),
+            "part": None if self.part is None else self.part.as_json(),
+            "other_watermarks": [
+                {
+                    "watermark": item.watermark.code.hex(),
+                    "registration": VerdictRegistration.of(item.provenance, item.result).as_json(),
+                    "confirmed": item.candidate.is_confirmed,
+                    "part": None if item.candidate.part is None else item.candidate.part.as_json(),
+                }
+                for item in others
+            ],
+            "comparisons": [
+                {"file_hash": name.hex(), **item.as_json()} for name, item in comparisons.items()
+            ],
             "match": None if self.lookup is None else self.lookup.match_json(),
             "file": None if self.file is None else self.file.as_json(),
         }

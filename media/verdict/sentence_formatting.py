@@ -1,4 +1,4 @@
-"""Formats dates, lists and hashes for the sentences that tell a user whether an image is AI-generated."""
+"""Formats dates, lists, places and hashes for the sentences that tell a user whether an image is AI-generated."""
 
 from __future__ import annotations
 
@@ -6,9 +6,14 @@ import calendar
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from ..matching.comparison import Part
 
 SHORT_CHARACTERS: Final = 12
+OFF_CENTRE_MIN: Final = 0.1
+"""A part is "in the middle" of an image if their centres are closer than this fraction of the image's side."""
 
 
 def on_date(time: int | str | None) -> str:
@@ -44,3 +49,17 @@ def short(text: str) -> str:
 def short_hashes(text: str) -> str:
     """Shorten every 64-digit hex hash in a text."""
     return re.sub("[0-9a-f]{64}", lambda found: short(found[0]), text)
+
+
+def share_and_place(part: Part, size: tuple[int, int]) -> str:
+    """Say how large a part of an image of this size is, and where: "about 21% of this image, at the top right"."""
+    box = part.box
+    row = _side(box.top, box.height, size[1], "top", "bottom")
+    column = _side(box.left, box.width, size[0], "left", "right")
+    place = f"at the {row} {column}".strip() if row else f"on the {column}" if column else "in the middle"
+    return f"about {part.percent}% of this image, {place}"
+
+
+def _side(start: int, length: int, whole: int, first: str, last: str) -> str:
+    offset = (start + length / 2) / whole - 0.5
+    return "" if abs(offset) < OFF_CENTRE_MIN else first if offset < 0 else last

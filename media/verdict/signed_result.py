@@ -43,6 +43,8 @@ SIGNED_KEYS: Final = (
     "registration",
 )
 """The keys of a detection's JSON that the signature covers. None holds a float, whose formatting could vary."""
+LATER_SIGNED_KEYS: Final = ("part", "other_watermarks")
+"""Further keys that the signature covers. Results of release 0.4.0 lack them."""
 FILE_BYTES_MAX: Final = 2**23
 CERTIFICATES_MAX: Final = 16
 MEANING: Final = (
@@ -131,7 +133,7 @@ def sign_result(
             "network_id": detector.network_id.hex(),
             "height": detector.height,
         },
-        "detection": {key: answer[key] for key in SIGNED_KEYS},
+        "detection": {key: answer[key] for key in (*SIGNED_KEYS, *LATER_SIGNED_KEYS)},
         "certificates": [pem_of(item).decode() for item in chain],
     }
     if isinstance(signer, NodeKey):
@@ -139,6 +141,12 @@ def sign_result(
     else:
         signature = signer.key.sign(_message(content, detector), *signing_parameters(chain[0]))  # type: ignore[union-attr]
     return content | {"signature": signature.hex()}
+
+
+def looks_like_result(data: bytes) -> bool:
+    """Return whether a file is JSON, in any Unicode encoding, that names the format of signed detection results."""
+    start = data[:64].lstrip(b"\xef\xbb\xbf\xff\xfe\x00 \t\r\n")
+    return start.startswith(b"{") and b"facechain-detection-" in data[:FILE_BYTES_MAX].replace(b"\0", b"")
 
 
 def verify_result(data: bytes) -> SignedResult:
@@ -159,7 +167,10 @@ def verify_result(data: bytes) -> SignedResult:
         signature = bytes.fromhex(content.pop("signature"))
         result = _parse(content)
         is_valid = _is_signed(content, result, signature)
-        is_same = ANSWER_KEY not in outer or all(outer[key] == result.detection[key] for key in SIGNED_KEYS)
+        is_same = ANSWER_KEY not in outer or (
+            all(outer[key] == result.detection[key] for key in SIGNED_KEYS)
+            and all(outer.get(key) == result.detection.get(key) for key in LATER_SIGNED_KEYS)
+        )
     except KeyError as error:
         raise InvalidResultError(
             f"it is not a complete signed detection result: {error} is missing"

@@ -41,7 +41,9 @@ _REGISTERED_IMAGE: Final = record(
     batch=HEX, record_index=NUMBER, height=NUMBER, public=FLAG,
 )  # fmt: skip
 _BOX: Final = record(left=NUMBER, top=NUMBER, width=NUMBER, height=NUMBER)
+_PART: Final = record(box=_BOX, percent=NUMBER, edited=FLAG)
 _COMPARISON: Final = record(
+    "file_hash", file_hash=HEX, part=maybe(_PART), framed=FLAG, lacks_detail=FLAG,
     outcome=TEXT, regions=some(record(image=_BOX, reference=_BOX)), changed_share=REAL, image_size=some(NUMBER),
     reference_size=some(NUMBER), mirrored=FLAG, rotation_degrees=REAL,
 )  # fmt: skip
@@ -476,8 +478,9 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         ),
         "post_detect": record(
             result=TEXT, sure=maybe(TEXT), headline=TEXT, confirmed=maybe(FLAG), notes=some(TEXT), not_checked=some(TEXT),
-            layers=some(record(layer=TEXT, result=TEXT, sure=maybe(TEXT), says=TEXT)),
-            registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH), signed_result={"type": "object"},
+            layers=some(record(layer=TEXT, result=TEXT, sure=maybe(TEXT), says=TEXT)), comparisons=some(_COMPARISON),
+            registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH), signed_result={"type": "object"}, part=maybe(_PART),
+            other_watermarks=some(record(watermark=TEXT, registration=_REGISTERED_IMAGE, confirmed=FLAG, part=maybe(_PART))),
             file=record(manifest={"type": "object"}, source_field=maybe(TEXT), labels=some(record(tool=TEXT, field=TEXT))),
         ),
         "get_marked_image": record(

@@ -154,16 +154,19 @@ class AsyncNodeClient:
         roots: bytes = b"",
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
+        upload: bool = False,
     ) -> Detected:
-        """Check whether an image is marked or registered as AI-generated, and by whom. The node gets only hashes.
+        """Check whether an image is marked or registered as AI-generated, and by whom. By default the node gets only hashes.
 
         Args:
             image: a file, or its bytes.
             roots: PEM certificates of the authorities whose C2PA signers you trust.
             tsa_roots: PEM certificates of authorities that you trust for time stamps only.
             trustmarks: a reader for Adobe's TrustMark watermark, which is not checked otherwise.
+            upload: send the image to the node if it matches an unpublished one, so that the author's own node can
+                compare the two.
         """
-        detector = self._detector(roots, tsa_roots, trustmarks)
+        detector = self._detector(roots, tsa_roots, trustmarks, upload=upload)
         if isinstance(image, bytes):
             return await detector.detect(image, "image")
         return await detector.detect(await in_thread(read_image_file, image), str(image))
@@ -176,6 +179,7 @@ class AsyncNodeClient:
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
+        upload: bool = False,
     ) -> AsyncGenerator[Detected, None]:
         """Check many images for signs of AI generation, as `detect` does, and yield a result for each.
 
@@ -183,9 +187,11 @@ class AsyncNodeClient:
         or archive in which files were skipped, with the paths of the skipped files.
         """
         given = [images] if isinstance(images, Path | bytes | str) else images
-        return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
+        return self._detector(roots, tsa_roots, trustmarks, upload=upload).detect_each(given, on_left_out)
 
-    def _detector(self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None) -> MarkDetector:
+    def _detector(
+        self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None, *, upload: bool = False
+    ) -> MarkDetector:
         from ...media.marks.facts.trust_lists import TrustLists
 
         return MarkDetector(
@@ -194,6 +200,7 @@ class AsyncNodeClient:
             trustmarks=trustmarks,
             network_id=self._trusted,
             keeper=self._trust_store(),
+            upload=upload,
         )
 
     async def proof(self, image: Image | Audit) -> Proof:

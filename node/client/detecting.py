@@ -7,7 +7,7 @@ it.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -48,6 +48,8 @@ class MarkDetector:
     trustmarks: TrustMarkReader | None
     network_id: bytes | None
     keeper: TrustStore | None
+    upload: bool = False
+    """Whether an image is sent to the node if only the node can compare it with a registered one."""
     unreachable: str = ""
     """The message of the error with which connecting to the node failed; empty while the node responds.
 
@@ -85,9 +87,10 @@ class MarkDetector:
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
         from ...media.verdict.combine_signals import NoLookup
         from ...media.verdict.registry_search import look_up
+        from .auditing.comparing_on_node import UploadingRegistry
         from .auditing.remote_registry import RemoteRegistry
 
-        registry = RemoteRegistry(
+        registry = (UploadingRegistry if self.upload else RemoteRegistry)(
             client=self.client,
             image=image,
             network_id=self.network_id,
@@ -97,10 +100,13 @@ class MarkDetector:
         reason = self.unreachable
         if not reason:
             try:
-                return await look_up(registry, always_read_watermark=True)
+                found = await look_up(registry, always_read_watermark=True)
             except ClientError as error:
                 reason = error.diagnostics()
                 self.unreachable = reason if isinstance(error, UnreachableError) else ""
+            else:
+                is_believed = isinstance(registry, UploadingRegistry) and registry.is_node_believed
+                return replace(found, is_compared_by_node=is_believed)
         return NoLookup(reason=reason, watermark=await registry.read_watermark())
 
 

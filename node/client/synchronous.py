@@ -83,11 +83,17 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
+        upload: bool = False,
     ) -> Iterator[Detected]:
         """Run `detect` on many images and yield one result for each; see `AsyncNodeClient.detect_many`."""
         yield from self._iterate(
             self._client.detect_many(
-                images, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks, on_left_out=on_left_out
+                images,
+                roots=roots,
+                tsa_roots=tsa_roots,
+                trustmarks=trustmarks,
+                on_left_out=on_left_out,
+                upload=upload,
             )
         )
 

@@ -1,4 +1,7 @@
-"""Serves the page at `/audit` and `/detect`, on which visitors check an image, a proof file, or both together."""
+"""Serves the page at `/audit` and `/detect`, on which visitors check an image, a proof file, or both together.
+
+A signed detection result is accepted in place of the proof file.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from typing import Any
 from aiohttp import web
 
 from ...media.verdict.results import Detection
+from ...media.verdict.signed_result import looks_like_result
 from ..api.base.error_responses import ApiProblem
 from ..api.handlers.detection import Upload, check_upload, signed_result
 from ..api.handlers.server_config_and_context import ApiContext, context_of
@@ -18,18 +22,19 @@ from .audit_result import audit_view, data_url
 from .image_grid import is_held
 from .page_helpers import show_page, uploaded_files
 from .proof_check import check_proof, is_proof
+from .signed_result_check import check_signed_result
 
 
 async def audit_form(request: web.Request) -> web.Response:
     """Show the form for uploading an image or a proof file."""
-    return await show_page(request, "detect.html", result=None, proof=None)
+    return await show_page(request, "detect.html", result=None, proof=None, saved=None)
 
 
 async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStatus.OK) -> web.Response:
     """Check an uploaded image, a proof file or both, and show the result page."""
     files = await uploaded_files(request)
     image, proof = files.get("image", b""), files.get("proof", b"")
-    if is_proof(image) and not proof:  # a proof file was put in the image field
+    if (is_proof(image) or looks_like_result(image)) and not proof:  # it was put in the image field
         image, proof = b"", image
     if not image and not proof:
         raise ApiProblem(400, "bad-request", "no file was sent; choose one and try again", expected="a file")
@@ -39,12 +44,25 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
     if upload is not None:
         lookup = None if found is None else found.lookup
         result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
-    checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
+    checked = saved = None
+    if looks_like_result(proof):
+        saved = await context.reader.run(
+            partial(check_signed_result, context, proof, upload.file_hash if upload else None)
+        )
+    elif proof:
+        checked = await context.reader.view(lambda found: check_proof(found, proof, upload))
     shown = _displayed_files(found, checked)
     held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
     signed = await _download_url(context, upload, found) if upload and found else None
     page = await show_page(
-        request, "detect.html", result=result, proof=checked, held=held, detection=found, signed=signed
+        request,
+        "detect.html",
+        result=result,
+        proof=checked,
+        saved=saved,
+        held=held,
+        detection=found,
+        signed=signed,
     )
     if image and found is None:
         page.set_status(unreadable_status)

@@ -1,5 +1,6 @@
 """The page that tells everybody whether an image is AI-generated, as it answers without a browser."""
 
+import base64
 import io
 import re
 from pathlib import Path
@@ -8,11 +9,12 @@ from urllib.parse import urljoin
 import aiohttp
 from PIL import Image
 
+from facechain.media.marks.facts.trust_lists import TrustLists
 from facechain.node.api.routes import ROUTES
 from support.api import TOKEN, Served, register, serve, write_objects
 from support.chain import SUBMITTER
 from support.credentials import action, created, edited, maker
-from support.marking import marker
+from support.marking import chain, marker
 from support.pictures import altered, describe, make_picture, picture_batch
 from support.portrait import portrait_file
 
@@ -116,3 +118,56 @@ async def test_a_node_can_serve_only_this_page(tmp_path: Path) -> None:
             async with served.session.request(method, target, headers=headers) as response:
                 assert (path, response.status) == (path, 404)
                 assert (await response.text()).count("no-such-path") == 1
+
+
+async def test_the_page_names_a_trusted_signer_and_keeps_technical_terms_in_the_details() -> None:
+    with marker() as mark:
+        marked = describe(mark(make_picture(900).data))
+    async with serve(trust_lists=TrustLists(signers=chain().root)) as served:
+        await served.node.put(SUBMITTER, *picture_batch([marked]))
+        await served.node.seal()
+        _, page = await ask(served, marked.data)
+    (headline,) = re.findall("<h2 id=.finding.>(.*?)</h2>", page)
+    assert headline.startswith(
+        "This image is AI-generated, according to Example GmbH, who signed it. It was registered on"
+    )
+    assert "key " not in headline
+    shown = re.sub("<details.*?</details>", "", answer_of(page), flags=re.DOTALL)
+    assert "registered these pixels as AI-generated" in shown
+    assert not re.search("trainedAlgorithmicMedia|registered, verified|badge warn", shown)
+    assert "trainedAlgorithmicMedia" in page
+    assert re.findall('"badge( strong)?">confidence: ([a-z]+)', shown) == [
+        (" strong", "high"),
+        ("", "low"),
+        (" strong", "high"),
+    ]
+
+
+async def test_a_signed_answer_is_checked_by_the_page() -> None:
+    async def check(served, answer, image=None):
+        form = aiohttp.FormData()
+        form.add_field("image" if image is None else "proof", answer, filename="answer.json")
+        if image is not None:
+            form.add_field("image", image, filename="a.png")
+        async with served.session.post(f"{served.server.url}/detect", data=form) as response:
+            page = await response.text()
+        assert (response.status, "image editor" in page) == (200, False)
+        return re.findall('data-saved-result="([a-z-]+)"', page)[0], page
+
+    image = make_picture(901).data
+    async with serve() as served:
+        answer = base64.b64decode(
+            re.findall('application/json;base64,([^"]+)', (await ask(served, image))[1])[0]
+        )
+        verdict, page = await check(served, answer)
+        assert (verdict, "signed by this node" in page, "No sign of AI generation" in page) == (
+            "verified",
+            True,
+            True,
+        )
+        assert (await check(served, answer.decode().encode("utf-16"), image))[0] == "verified"
+        assert (await check(served, answer, make_picture(902).data))[0] == "other-file"
+        for changed in (answer.replace(b"No sign", b"A sign"), answer[:-40]):
+            assert (await check(served, changed))[0] == "failed"
+    async with serve() as another:
+        assert (await check(another, answer))[0] == "unvouched"

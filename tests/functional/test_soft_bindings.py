@@ -164,7 +164,7 @@ async def test_what_is_left_of_a_watermarked_picture_leads_to_its_manifest(tmp_p
         async with served.session.post(f"{served.server.url}/detect", data=form) as response:
             page = await response.text()
         assert 'data-finding="altered"' in page
-        assert "only the watermark leads to one" in page
+        assert "the watermark led to it, not the perceptual hash" in page
 
 
 def watermarked(number: int) -> np.ndarray:

@@ -4,7 +4,6 @@ import asyncio
 import io
 import json
 import re
-import urllib.request
 
 from PIL import Image
 
@@ -21,7 +20,7 @@ from facechain.media.watermark.registration_code import watermark_code
 from facechain.node.api.views import image_registrations
 from facechain.node.client import MarkingClient
 from facechain.node.maintenance.prune import prune_store
-from support.answers import check_answer
+from support.answers import check_answer, page_of, request
 from support.api import write_objects
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output, report
@@ -31,13 +30,6 @@ from support.photographs import file_of
 from support.pictures import describe, make_picture, picture_batch
 from support.portrait import make_portrait, picture_of, portrait_file
 from support.submitting import submit
-
-
-def request(url, data=None, kind="image/png"):
-    """Get, or post `data`, without a token."""
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(urllib.request.Request(url, data, {"Content-Type": kind})) as answer:
-        return answer.read().decode()
 
 
 def verdict(keeper, capsys, path):
@@ -57,12 +49,6 @@ def manifests_of(keeper, path):
     """Return the names of the manifests that C2PA's search by content finds for an image file."""
     answer = json.loads(request(f"{keeper.url}/v1/matches/byContent", path.read_bytes()))
     return [item["manifestId"] for item in answer["matches"]]
-
-
-def page_of(keeper, data):
-    head = b'--part-7f3a\r\nContent-Disposition: form-data; name="image"; filename="a"\r\n\r\n'
-    form = head + data + b"\r\n--part-7f3a--\r\n"
-    return request(f"{keeper.url}/detect", form, "multipart/form-data; boundary=part-7f3a")
 
 
 def test_a_watermark_only_nominates(keeper, tmp_path, capsys, monkeypatch):

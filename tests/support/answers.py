@@ -1,6 +1,7 @@
-"""Holds each answer of the API against the schema that the OpenAPI document has for it."""
+"""Asks a node's API, and holds each answer against the schema that the OpenAPI document has for it."""
 
 import re
+import urllib.request
 from functools import cache
 from typing import Any
 
@@ -29,3 +30,16 @@ def check_answer(method: str, path: str, content: Any) -> None:
         if method == known and pattern.fullmatch(path):
             validator.validate(content)
             return
+
+
+def request(url, data=None, kind="image/png"):
+    """Get, or post `data`, without a token."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(urllib.request.Request(url, data, {"Content-Type": kind})) as answer:
+        return answer.read().decode()
+
+
+def page_of(keeper, data):
+    head = b'--part-7f3a\r\nContent-Disposition: form-data; name="image"; filename="a"\r\n\r\n'
+    form = head + data + b"\r\n--part-7f3a--\r\n"
+    return request(f"{keeper.url}/detect", form, "multipart/form-data; boundary=part-7f3a")

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from ....consensus.base.signing import NodeKey
 from ....media.errors import CertificateError
 from ....media.marks.certificates import CertificateExpiredError
-from ....media.verdict.signed_result import CertifiedKey, Detector, is_valid_at, sign_result
+from ....media.verdict.signed_result import CertifiedKey, Detector, SignedResult, is_valid_at, sign_result
 from ...settings.signing_certificates import private_certificate_files
 
 if TYPE_CHECKING:
@@ -80,6 +80,13 @@ class ResultSigner:
             node_key=self.key.public, url=self.url, software=software, network_id=network_id, height=height
         )
         return sign_result(detection, file_hash, detector=detector, time=now, signer=self._current(now))
+
+    def has_signed(self, result: SignedResult) -> bool:
+        """Return whether a verified result was signed with this node's key, or with its present certificate."""
+        if not result.certificates:
+            return result.detector.node_key == self.key.public
+        certified = self._certified
+        return certified is not None and result.certificates[0] == certified.chain[0]
 
     def _current(self, now: dt.datetime) -> NodeKey | CertifiedKey:
         """Return the key that signs detection results: that of the operator's certificate if valid, else the node's.

@@ -57,7 +57,12 @@ def check_result_file(
     If `image` is given, the answer must be about exactly that file. The signer is trusted if it is one of
     `node_keys`, or has a certificate under one of the PEM `roots`.
     """
-    from ....media.verdict.signed_result import FILE_BYTES_MAX, InvalidResultError, verify_result
+    from ....media.verdict.signed_result import (
+        FILE_BYTES_MAX,
+        InvalidResultError,
+        looks_like_result,
+        verify_result,
+    )
 
     with path.open("rb") as file:
         data = read_bounded(file, FILE_BYTES_MAX)
@@ -65,7 +70,7 @@ def check_result_file(
         raise UsageError(
             f"{path} has more than {FILE_BYTES_MAX:,} bytes, which no signed detection result has"
         )
-    if b"facechain-detection-" not in data.replace(b"\0", b""):
+    if not looks_like_result(data):
         raise UsageError(
             f"{path} is not a signed detection result or a proof file",
             advice="download one from a node's page /detect, or save the answer of POST /v1/detect",

@@ -113,7 +113,7 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
   const ask = async () => {
     const [file] = input.files;
     said.textContent = "";
-    if (!file || /\.fc(proof|absence)$/i.test(file.name)) return;
+    if (!file || /\.(fcproof|fcabsence|json)$/i.test(file.name)) return;
     said.textContent = "Looking it up by its hash…";
     try {
       const found = await lookUp(file);

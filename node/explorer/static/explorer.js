@@ -3,7 +3,7 @@
 
 const root = document.documentElement.dataset.root;
 
-// An image, a proof file or both can be dropped anywhere. They go to the page's own form, or to /detect.
+// An image, a proof file or signed answer, or both can be dropped anywhere. They go to the page's own form, or to /detect.
 {
   const carriesFiles = (event) => event.dataTransfer !== null && event.dataTransfer.types.includes("Files");
   const mark = (isOver) => document.documentElement.classList.toggle("over", isOver);
@@ -37,7 +37,7 @@ const root = document.documentElement.dataset.root;
     if (!carriesFiles(event)) return;
     event.preventDefault();
     const files = [...event.dataTransfer.files];
-    const isProof = (file) => /\.fc(proof|absence)$/i.test(file.name);
+    const isProof = (file) => /\.(fcproof|fcabsence|json)$/i.test(file.name);
     const images = files.filter((file) => !isProof(file));
     const proofs = files.filter(isProof);
     const form = document.querySelector("form[data-drop], form[data-detect]") || ownForm();

@@ -13,14 +13,7 @@ from facechain.media.matching.comparison import Box, Comparison, ComparisonOutco
 from facechain.media.matching.false_match_rate import describe_false_match_chance, false_match_chance
 from facechain.media.pixels.pixel_hashing import Pixels
 from support.pictures import make_picture
-
-
-def scene(seed: int, size: tuple[int, int] = (320, 240)) -> Image.Image:
-    """Return coloured detail at several scales, as a photograph has."""
-    random = np.random.default_rng(seed)
-    layers = (Image.fromarray(random.integers(0, 256, (side, side, 3), np.uint8)) for side in (5, 16, 48))
-    samples = np.mean([np.asarray(layer.resize(size, Image.Resampling.BICUBIC)) for layer in layers], axis=0)
-    return Image.fromarray(samples.astype(np.uint8))
+from support.scenes import scene
 
 
 def pixels(image: Image.Image) -> Pixels:
@@ -233,3 +226,38 @@ def test_a_tile_with_a_repeated_pattern_is_found_in_a_collage() -> None:
     ImageDraw.Draw(collage).text((130, 430), "R", "white", font)
     found = compared(collage, original)
     assert (found.outcome, found.changed_share) == (ComparisonOutcome.CHANGED, 0)
+
+
+def test_a_match_among_other_content_is_a_part_but_one_on_a_page_is_not() -> None:
+    original, page = scene(13, (280, 280)), Image.new("RGB", (900, 600), "white")
+    page.paste("steelblue", (0, 0, 900, 50))
+    ImageDraw.Draw(page).text(
+        (40, 440), "Nobody knows who took this image. " * 3, "black", ImageFont.load_default(16)
+    )
+    page.paste(original, (60, 100))
+    found = compared(page, original)
+    assert (found.outcome, found.part, found.is_framed) == (ComparisonOutcome.SAME, None, True)
+    page.paste(ImageOps.autocontrast(scene(14, (260, 200))), (500, 120))
+    part = compared(page, original).part
+    assert (edges(part.box), part.percent, part.is_edited) == (
+        pytest.approx((60, 100, 340, 380), abs=3),
+        15,
+        False,
+    )
+
+
+def test_the_part_ends_where_a_pasted_image_was_cut() -> None:
+    original, photograph = ImageOps.autocontrast(scene(15, (400, 400))), scene(16, (700, 520))
+    photograph.paste(original.crop((0, 0, 300, 400)), (100, 60))
+    assert edges(compared(photograph, original).part.box) == pytest.approx((100, 60, 400, 460), abs=10)
+    photograph.paste("red", (200, 200, 240, 240))
+    assert compared(photograph, original).part.is_edited
+
+
+def test_a_caption_over_an_image_is_an_edit_of_the_whole() -> None:
+    original = ImageOps.autocontrast(scene(17, (400, 400)))
+    copy = original.copy()
+    copy.paste("black", (0, 290, 400, 400))
+    ImageDraw.Draw(copy).text((20, 320), "Look at this", "white", ImageFont.load_default(40))
+    found = compared(copy, original)
+    assert (found.outcome, found.part) == (ComparisonOutcome.CHANGED, None)

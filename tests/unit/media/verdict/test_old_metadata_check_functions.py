@@ -143,6 +143,6 @@ def test_programs_get_each_layer() -> None:
             "layer": Layer.FIELD.value,
             "result": "marked",
             "sure": "low",
-            "says": "the source type trainedAlgorithmicMedia; anybody can write that",
+            "says": "a label that says it is AI-generated; anybody can write that",
         }
     ]

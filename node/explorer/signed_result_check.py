@@ -1,0 +1,38 @@
+"""Checks a signed detection result that a visitor uploaded, and builds the values that the result page shows.
+
+The checks are those of `facechain verify`. The node trusts its own key, and the certificates on its trust list.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ...media.marks.certificates import name_of
+from ...media.verdict.signed_result import FILE_BYTES_MAX, MEANING, InvalidResultError, verify_result
+
+if TYPE_CHECKING:
+    from ..api.handlers.server_config_and_context import ApiContext
+
+
+def check_signed_result(context: ApiContext, data: bytes, file_hash: bytes | None) -> dict[str, Any]:
+    """Verify the signed result `data`, and return the variables for the HTML template of the result page.
+
+    `file_hash` is the SHA-256 of the image that the visitor sent with it, if any. This call blocks.
+    """
+    if len(data) > FILE_BYTES_MAX:
+        return {"verdict": "failed", "detail": f"it has more than {FILE_BYTES_MAX:,} bytes"}
+    try:
+        signed = verify_result(data)
+    except InvalidResultError as error:
+        return {"verdict": "failed", "detail": error.message}
+    is_own = context.config.result_signer.has_signed(signed)
+    is_trusted = is_own or signed.distrust(roots=context.config.trust_lists.signers) is None
+    name = name_of(signed.certificates[0]) if signed.certificates else ""
+    is_other_file = file_hash not in {None, signed.file_hash}
+    return {
+        "verdict": "other-file" if is_other_file else "verified" if is_trusted else "unvouched",
+        "signer": "this node" if is_own else name,
+        "signed": signed,
+        "is_compared": file_hash is not None,
+        "meaning": MEANING,
+    }
