@@ -29,10 +29,14 @@ def check_signed_result(context: ApiContext, data: bytes, file_hash: bytes | Non
     is_trusted = is_own or signed.distrust(roots=context.config.trust_lists.signers) is None
     name = name_of(signed.certificates[0]) if signed.certificates else ""
     is_other_file = file_hash not in {None, signed.file_hash}
+    texts = (signed.detection["headline"], *signed.detection["notes"], *signed.detection["not_checked"])
     return {
         "verdict": "other-file" if is_other_file else "verified" if is_trusted else "unvouched",
         "signer": "this node" if is_own else name,
         "signed": signed,
+        "texts": [
+            text.encode(errors="replace").decode() for text in texts
+        ],  # JSON can hold half a surrogate pair
         "is_compared": file_hash is not None,
         "meaning": MEANING,
     }
