@@ -15,6 +15,7 @@ from PIL import Image, ImageCms
 
 from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
 from ..marks.xmp_writer import PACKET_INSERTERS, put_packet
+from ..pixels.coded_colours import ColourCodes, read_colour_codes
 from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
 from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
 from ..pixels.limits import ImageRejected, check_container
@@ -22,7 +23,6 @@ from ..pixels.open_image import GREY_16, turn_upright
 from ..pixels.pixel_hashing import is_lossy
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
-from .conversion.coded_colours import ColourCodes, read_colour_codes
 from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 
 QUALITY: Final = 92

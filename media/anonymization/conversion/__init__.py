@@ -1,1 +1,1 @@
-"""Converts photographs for publication: their colours to sRGB, and their size and format to those asked for."""
+"""Converts photographs to the size and format in which their results are published."""

@@ -27,7 +27,7 @@ from .image_list_as_folder import ListedImages
 from .open_folder_or_archive import open_source
 from .parallel_hashing import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .provenance_stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
-from .recognize_anonymized import select_anonymized, with_stages
+from .recognize_anonymized import model_runs, select_anonymized
 from .watermark_seeds_and_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:
@@ -242,7 +242,8 @@ def _read_plain(
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
     if replacement is not None:
-        return with_stages(folder, images, replacement)
+        models = model_runs(images, replacement)
+        return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     return _with_marked_model(replace(folder, composites=kinds), {image.model for image in images})
 

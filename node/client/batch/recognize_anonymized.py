@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ....consensus.audit.anonymization_review_claims import review_details
 from ....consensus.audit.declared_image_kind import (
@@ -37,9 +37,6 @@ from .decode_and_hash import ImageFacts
 from .image_folder import PlainImages
 from .image_list_as_folder import ListedImages
 from .provenance_stages import StageDraft, model_stage
-
-if TYPE_CHECKING:
-    from .batch_reader import BatchFolder
 
 COVERS_LABEL: Final = "covers"
 COVERS_NAME: Final = "facechain face covers"
@@ -96,15 +93,10 @@ def select_anonymized(
     return replace(found, images=images, left_out=tuple(left_out), stand_in_files=portraits), tuple(stages)
 
 
-def with_stages(
-    folder: BatchFolder, images: Sequence[ImageFacts], stages: tuple[StageDraft, ...]
-) -> BatchFolder:
-    """Make a batch of anonymised `images` private, and assign each the one of `stages` that describes it."""
+def model_runs(images: Sequence[ImageFacts], stages: Sequence[StageDraft]) -> tuple[tuple[int, str], ...]:
+    """Return which of `stages` describes which images, as (number of consecutive images, label); empty for one stage."""
     labels = (COVERS_LABEL if image.has_covered_faces else stages[0].label for image in images)
-    runs = tuple((len(list(run)), label) for label, run in groupby(labels))
-    return replace(
-        folder, public=False, stages=stages, model=stages[0].label, models=runs if len(runs) > 1 else ()
-    )
+    return tuple((len(list(run)), label) for label, run in groupby(labels)) if len(stages) > 1 else ()
 
 
 def _grouped(images: Sequence[ImageFacts]) -> tuple[ImageFacts, ...]:

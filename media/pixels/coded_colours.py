@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import struct
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
-from ...formats.chunks import png_chunks
-from ...formats.identification import AVIF, PNG, Format
-from ...metadata.heif_items import inner_boxes
-from ..alignment import Array
+from ..formats.chunks import png_chunks
+from ..formats.identification import AVIF, PNG, Format
+from ..metadata.heif_items import inner_boxes
 
 if TYPE_CHECKING:
     from PIL import Image
@@ -60,7 +60,7 @@ class ColourCodes:
         """Whether `to_srgb` can convert this colour space."""
         return self.primaries in PRIMARIES and self.transfer in LIKE_SRGB | {LINEAR, PQ, HLG}
 
-    def to_srgb(self, samples: Array) -> Array:
+    def to_srgb(self, samples: NDArray[Any]) -> NDArray[Any]:
         """Convert RGB samples of 8 or 16 bits to sRGB of 8 bits."""
         levels = np.linspace(0, 1, np.iinfo(samples.dtype).max + 1)
         if not self.is_full_range:
@@ -106,7 +106,7 @@ def read_colour_codes(data: bytes, file_format: Format, header: Image.Image) -> 
     return ColourCodes(primaries=primaries, transfer=transfer, is_full_range=is_full_range)
 
 
-def _light(levels: Array, transfer: int) -> Array:
+def _light(levels: NDArray[Any], transfer: int) -> NDArray[Any]:
     """Convert levels from 0 to 1 to linear light. White is 1, except in HLG, where 1 is the peak."""
     if transfer == PQ:
         power = levels ** (1 / 78.84375)
@@ -121,7 +121,7 @@ def _light(levels: Array, transfer: int) -> Array:
     return np.where(levels > 0.04045, ((levels + 0.055) / 1.055) ** 2.4, levels / 12.92)
 
 
-def _to_xyz(primaries: int) -> Array:
+def _to_xyz(primaries: int) -> NDArray[Any]:
     """Return the matrix that converts linear RGB with these primaries to CIE XYZ."""
     colours = np.array([(x / y, 1, (1 - x - y) / y) for x, y in (*PRIMARIES[primaries], D65)]).T
     return np.asarray(colours[:, :3] * np.linalg.solve(colours[:, :3], colours[:, 3]))
