@@ -61,17 +61,6 @@ def information(mean: Tensor, log_variance: Tensor) -> Tensor:
     return (mean**2 + log_variance.exp() - 1 - log_variance).sum(dim=1).mean() / 2
 
 
-def grid_pattern(faces: Tensor) -> Tensor:
-    """Return a loss that measures the checkerboard artefacts of enlarging.
-
-    Neighbouring tiles of 6 x 6 pixels are averaged, which blurs real detail but keeps a repeating pattern.
-    The loss is the roughness of the averaged tiles.
-    """
-    tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(faces, 6), 4), 6)
-    tiles = tiles.reshape(*tiles.shape[:2], -1, 6, tiles.shape[3] // 6, 6)
-    return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
-
-
 def as_seen(faces: Tensor, skin: Tensor) -> Tensor:
     """Convert faces whose colours are relative to their `skin` colour to ordinary images in about [-1, 1].
 

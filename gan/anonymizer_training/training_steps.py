@@ -32,7 +32,7 @@ from ...media.anonymization.crop_geometry_and_attributes import (
 )
 from ..model.ema import AveragedModel
 from ..model.face_embedding import FaceEmbedding
-from ..model.losses import feature_distances, fooling_loss, judging_loss, weighted_sum
+from ..model.losses import feature_distances, fooling_loss, grid_pattern, judging_loss, weighted_sum
 from ..model.perceptual_discriminator import FeatureCritic
 from ..training.muon_optimizer import GAN_MOMENTUM, MuonAndAdam
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
@@ -44,7 +44,6 @@ from .losses import (
     SEAM,
     as_seen,
     estimate_errors,
-    grid_pattern,
     identity_distance,
     information,
     with_edges,
@@ -292,7 +291,7 @@ class EnlargerTrainer:
             "small": with_edges(((small - batch.real) * batch.counted)[:REBUILT]),
             "seam": (error[REBUILT:] * SEAM).mean(),
             "edge": (error * EDGE).mean(),
-            "grid": grid_pattern(face_box(fake, DETAIL)),
+            "grid": grid_pattern(face_box(fake, DETAIL), 2 * DETAIL),
         }
         if self._recognizer is not None:
             rebuilt, original = (as_seen(images[:REBUILT], batch.skin[:REBUILT]) for images in (fake, real))

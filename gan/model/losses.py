@@ -77,6 +77,17 @@ def feature_distances(fake: list[Tensor], real: list[Tensor]) -> Tensor:
     return torch.stack([functional.l1_loss(one, two) / (two.abs().mean() + 1e-6) for one, two in pairs])
 
 
+def grid_pattern(images: Tensor, tile: int) -> Tensor:
+    """Return a loss that measures the checkerboard artefacts of enlarging.
+
+    Neighbouring tiles of `tile` x `tile` pixels are averaged, which blurs real detail but keeps a repeating pattern.
+    The loss is the roughness of the averaged tiles.
+    """
+    tiles = functional.pixel_shuffle(functional.avg_pool2d(functional.pixel_unshuffle(images, tile), 4), tile)
+    tiles = tiles.reshape(*tiles.shape[:2], -1, tile, tiles.shape[3] // tile, tile)
+    return tiles.diff(n=2, dim=3).abs().mean() + tiles.diff(n=2, dim=5).abs().mean()
+
+
 def fooling_loss(margins: Sequence[Tensor]) -> Tensor:
     """Return the generator's relativistic loss. Each of `margins` is one head's real scores minus its fake ones."""
     return torch.stack([functional.softplus(margin).mean() for margin in margins]).sum()

@@ -19,8 +19,10 @@ from numpy.typing import NDArray
 
 from ...media.anonymization.alignment import Placement
 from ...media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
+from ...media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
 from ...media.files.atomic_write import write_file
 from ..data.datasets import FaceSet, Pixels
+from ..data.face_framing import FACE_CENTRE, FAIRFACE_CENTRE, FAIRFACE_CROP_WIDTH
 from ..data.fairface import LabelledImage, Network
 from ..errors import CheckpointError, DatasetError
 from ..model.face_embedding import FaceEmbedding
@@ -42,7 +44,8 @@ SKIN_LIGHTNESS: Final = (31.0, 10.0)
 """The CIELAB lightness of the darkest skin tone, and the step from each tone to the next."""
 PROBE_SHARE: Final = 0.35
 """The weight of the probe's estimate beside a published label for age or sex. It makes coarse labels gradual."""
-TIGHT_FRAMING: Final = Placement(origin=(-14.76 - 29.02j) / 64, step=1.45 / 64)
+_STEP: Final = FAIRFACE_CROP_WIDTH / CROP_SIDE
+TIGHT_FRAMING: Final = Placement(origin=FAIRFACE_CENTRE - _STEP * FACE_CENTRE, step=_STEP)
 """Where the aligned crop of a typical face lies in an image of FairFace, in shares of the image's side."""
 FRAMING_TOLERANCE: Final = 0.06
 """A data set is cut to the tight framing if its images differ from that by more than this share of their side."""

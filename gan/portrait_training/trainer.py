@@ -26,7 +26,7 @@ from ..errors import ConfigError
 from ..model.checkpoints import state_tensors
 from ..model.config import TrainingConfig
 from ..model.face_embedding import FaceEmbedding
-from ..model.losses import feature_distances, fooling_loss, judging_loss, weighted_sum
+from ..model.losses import feature_distances, fooling_loss, grid_pattern, judging_loss, weighted_sum
 from ..model.portrait_code import COLUMNS, REQUESTED, SIDE
 from ..model.portrait_networks import PortraitDiscriminator
 from ..model.schedule import settings_at
@@ -50,7 +50,7 @@ CUT_PIXELS: Final = 8
 
 Otherwise the generator learns patterns that fool them at one position only.
 """
-WEIGHTS: Final = {"pixels": 10.0, "features": 1.5, "identity": 2.0, "critic": 0.12}
+WEIGHTS: Final = {"pixels": 10.0, "features": 1.5, "identity": 2.0, "critic": 0.16, "grid": 4.0}
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
@@ -149,7 +149,10 @@ class PortraitTrainer(Trainer):
         wanted = self._tensor(self._faces.embeddings(codes[recognized]))
         return {
             "pixels": _pixel_loss(fake[:-new], real),
-            "features": feature_distances([layer[:-new] for layer in fake_layers], real_layers).sum(),
+            "features": feature_distances(
+                [_focused(layer[:-new]) for layer in fake_layers], list(map(_focused, real_layers))
+            ).sum(),
+            "grid": grid_pattern(fake, 4),
             "identity": (embeddings - wanted).norm(dim=1).mean(),
             "critic": fooling_loss(margins),
         }, margins
@@ -181,6 +184,11 @@ class PortraitTrainer(Trainer):
         super().restore(state)
         for name, optimizers in zip(("g_muon", "d_muon"), self._optimizers, strict=True):
             optimizers.muon.load_state_dict(state_tensors(state, name))
+
+
+def _focused(maps: Tensor) -> Tensor:
+    """Weigh feature maps by `_FOCUS`, squared. Around the face, matching features on average would draw a fixed texture."""
+    return maps * functional.adaptive_avg_pool2d(_FOCUS.to(maps.device)[None] ** 2, maps.shape[-1])
 
 
 def _pixel_loss(fake: Tensor, real: Tensor) -> Tensor:
