@@ -109,8 +109,11 @@ def evaluate(
     for network in networks:
         measures += _in_space(network, (generated, unseen, seen), options, on_progress)
     measures += [*compare_statistics(generated, unseen), *compare_pairs(generated, unseen, seed=options.seed)]
+    facts = _facts(loaded, faces, options, device)
+    if renderer.facts["device"] != device.torch_device.type:
+        facts["generator_device"] = renderer.facts["device"]
     return Evaluation(
-        facts=_facts(loaded, faces, options, device),
+        facts=facts,
         measures=tuple(measures),
         judgement=_judge(loaded, generated, unseen, device),
         speed=tuple(measure_speed(loaded, device)),

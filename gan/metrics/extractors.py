@@ -199,7 +199,7 @@ class ResNet18:
         network.load_state_dict(open_resnet_weights(weights))
         network.fc = torch.nn.Identity()
         self._module = torch.nn.Sequential(Normalize(IMAGENET_MEAN, IMAGENET_STD), network)
-        self._module.eval().to(device, memory_format=torch.channels_last)
+        self._module.eval().to(device).to(memory_format=torch.channels_last)
         self._device = device
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
