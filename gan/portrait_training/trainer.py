@@ -32,6 +32,7 @@ from ..model.portrait_networks import PortraitDiscriminator
 from ..model.schedule import settings_at
 from ..training.distributed import ALONE, ProcessGroup
 from ..training.muon_optimizer import MuonAndAdam
+from ..training.starting_weights import StartingWeights
 from ..training.step import Trainer, derive
 from .codes import FaceCodes
 
@@ -86,10 +87,15 @@ class PortraitTrainer(Trainer):
         self._optimizers: list[MuonAndAdam] = []
         super().__init__(config, images, device, group=group)
         self._faces, self._chances = faces, _chances(faces.codes)
+        self._has_new_judge = True
         self._recognizer = FaceEmbedding().to(device.torch_device)
         self._sketch_steps = (
             0 if config.start_sha256 else min(SKETCH_IMAGES // config.batch, config.steps // 4)
         )
+
+    def start_from(self, start: StartingWeights | None) -> None:
+        super().start_from(start)
+        self._has_new_judge = start is None or start.state is None
 
     def _make_adam(self, module: nn.Module) -> torch.optim.Adam:
         """Make the optimisers of one network. Adam is the part that the base class saves, and `state` adds Muon."""
@@ -112,7 +118,7 @@ class PortraitTrainer(Trainer):
             share *= SKETCH_RATE
         else:
             losses, margins = self._losses(count, rng)
-            trust = min(1.0, max(0.0, judged_steps / WARM_STEPS - 1))
+            trust = min(1.0, max(0.0, judged_steps / WARM_STEPS - 1)) if self._has_new_judge else 1.0
             loss = weighted_sum(losses, WEIGHTS | {"critic": trust * WEIGHTS["critic"]})
             drawing.backward(loss, retain_graph=True, group=self.group)
             judging.backward(judged := judging_loss(margins), group=self.group)
@@ -178,10 +184,12 @@ class PortraitTrainer(Trainer):
 
     def state(self) -> dict[str, object]:
         drawing, judging = self._optimizers
-        return super().state() | {"g_muon": drawing.muon.state_dict(), "d_muon": judging.muon.state_dict()}
+        muons = {"g_muon": drawing.muon.state_dict(), "d_muon": judging.muon.state_dict()}
+        return super().state() | muons | {"has_new_judge": self._has_new_judge}
 
     def restore(self, state: Mapping[str, object]) -> None:
         super().restore(state)
+        self._has_new_judge = bool(state.get("has_new_judge"))
         for name, optimizers in zip(("g_muon", "d_muon"), self._optimizers, strict=True):
             optimizers.muon.load_state_dict(state_tensors(state, name))
 
