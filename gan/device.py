@@ -119,7 +119,7 @@ def _first_working_gpu(first: int) -> torch.device | None:
         try:
             return select_gpu(number)
         except DeviceError as error:
-            _log.warning("warning: %s, so that GPU is not used", error)
+            _log.warning("warning: GPU %d is not used: %s", number, error)
     return None
 
 
