@@ -44,6 +44,9 @@ A person may have edited the file to cover a missed face, for example.
 DETAIL_SIDE: Final = 32
 SAME_DETAIL: Final = 0.75
 """A hidden area shows its original again if their details, in a copy of `DETAIL_SIDE` pixels, correlate this well."""
+SHADING_SIDE: Final = 6
+SAME_SHADING: Final = 2
+"""It also does if copies of `SHADING_SIDE` pixels differ by a constant, give or take this many levels."""
 
 
 def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
@@ -74,26 +77,33 @@ def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
 def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     """Return whether an edited result, for which `is_result_of` holds, shows any area again that `entry` hides.
 
-    Details are compared and not colours, so that a face is also recognised after an export with other tones.
+    Patterns are compared and not colours, so that a face is also recognised after an export with other tones.
     """
     written = read_bare(result)
     original = converted(read_bare(photograph), written.size, written.format, None)
-    return any(
-        (_details(original, box) * _details(written, box)).sum() >= SAME_DETAIL for box in entry.hidden
-    )
+    return any(_is_same_area(original, written, box) for box in entry.hidden)
 
 
-def _details(image: BareImage, box: Box) -> Array:
-    """Return the fine pattern of brightness in the middle of `box`, with a length of 1, or of 0 if it is plain."""
+def _is_same_area(original: BareImage, written: BareImage, box: Box) -> bool:
+    """Return whether the middle of `box` has the same fine pattern in both images, or the same coarse shading.
+
+    Strong compression destroys the fine pattern of a face with little contrast, but not its shading.
+    """
+    first, second = (_grey(image, box, DETAIL_SIDE) for image in (original, written))
+    first, second = (grey - cv2.GaussianBlur(grey, (0, 0), 1.5) for grey in (first, second))
+    if (first * second).sum() > SAME_DETAIL * np.linalg.norm(first) * np.linalg.norm(second):
+        return True
+    return bool((_grey(original, box, SHADING_SIDE) - _grey(written, box, SHADING_SIDE)).std() < SAME_SHADING)
+
+
+def _grey(image: BareImage, box: Box, side_max: int) -> Array:
+    """Return a small grey copy of the middle of `box`."""
     left, top, right, bottom = box
     across, down = (right - left) // 6, (bottom - top) // 6
     part = within(image.rgb, clipped((left + across, top + down, right - across, bottom - down), image.rgb))
-    size = [min(side, DETAIL_SIDE) for side in part.shape[1::-1]]
-    grey = cv2.resize(cv2.cvtColor(part, cv2.COLOR_RGB2GRAY), size, interpolation=cv2.INTER_AREA).astype(
-        np.float32
-    )
-    details = grey - cv2.GaussianBlur(grey, (0, 0), 1.5)
-    return np.asarray(details / max(float(np.linalg.norm(details)), 1))
+    size = [min(side, side_max) for side in part.shape[1::-1]]
+    grey = cv2.cvtColor(part, cv2.COLOR_RGB2GRAY).astype(np.float32)
+    return cv2.resize(grey, size, interpolation=cv2.INTER_AREA)
 
 
 def _fits(size: tuple[int, int], entry: ResultEntry) -> bool:

@@ -68,7 +68,7 @@ def test_an_original_over_its_result_is_an_error(anonymize, source):
 def test_an_original_that_is_exported_over_its_result_with_other_tones_is_an_error(anonymize):
     Path("photos/c.jpg").write_bytes(file_of(PHOTO, "JPEG", quality=95))
     anonymize()
-    Path("public/c.jpg").write_bytes(file_of(np.maximum(PHOTO, 5) - 5, "JPEG", quality=80))
+    Path("public/c.jpg").write_bytes(file_of(np.maximum(PHOTO, 5) - 5, "JPEG", quality=70))
     assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)
 
 
