@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
+from dataclasses import astuple
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -131,18 +132,15 @@ def anonymize(
     Photographs and results may also be in S3 (extra 's3').
     """
     from ...media.anonymization.anonymize_review_and_mark import Anonymizer
-    from ...media.anonymization.face_covers import Cover
     from ...media.anonymization.painter import FacePainter
-    from ...media.files.s3_folders import location_of
     from ...media.marks.manifest_builder import Origin
 
-    fits_k = faces.aligned and not (no_steering or faces.no_replace or keep_credit or review or decisions)
-    fits_k = fits_k and not (output.max_size or output.file_format or output.quality)
+    others = (no_steering, faces.no_replace, keep_credit, review, decisions, *astuple(output))
     is_local = cluster.engine == "local" and all(isinstance(path, Path) for path in (*photos, out))
-    _check_k(k, fits_k=fits_k and is_local and len(photos) == 1, folders_are_people=folders_are_people)
+    fits_k = faces.aligned and is_local and len(photos) == 1 and not any(others)
+    _check_k(k, fits_k=fits_k, folders_are_people=folders_are_people)
     _check_signer(mark_signer, mark=mark)
-    if stand_ins and faces.aligned:
-        raise UsageError("--stand-ins needs the face detector", advice="leave out --aligned")
+    _check_stand_ins(stand_ins, faces)
     painter = FacePainter(weights)
     with open_marker(mark_signer, Origin(), data_dir) if mark else nullcontext() as marker:
         if k is not None:
@@ -150,14 +148,13 @@ def anonymize(
             _release(people, Path(out), k=k, marker=marker, painter=painter, as_json=as_json)
             return
         finder = faces.open_detector()
-        portraits = None if stand_ins is None else _read_stand_ins(stand_ins, finder)
         anonymizer = Anonymizer(
             detector=finder,
             painter=painter,
-            stand_ins=portraits,
+            stand_ins=None if stand_ins is None else _read_stand_ins(stand_ins, finder),
             marker=marker,
             steer=not no_steering,
-            cover=Cover(faces.cover),
+            cover=faces.chosen_cover(),
             replace=not faces.no_replace,
             keep_credit=keep_credit,
             output=output,
@@ -165,7 +162,12 @@ def anonymize(
         report = run_and_review(
             photos, out, anonymizer, data_dir, decisions, cluster=cluster, opens_page=review
         )
-    print_report(report, location_of(out), as_json=as_json)
+    print_report(report, out, as_json=as_json)
+
+
+def _check_stand_ins(stand_ins: Path | None, faces: FaceOptions) -> None:
+    if stand_ins and faces.aligned:
+        raise UsageError("--stand-ins needs the face detector", advice="leave out --aligned")
 
 
 def _check_signer(signer: MarkSigner, *, mark: bool) -> None:

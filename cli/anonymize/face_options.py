@@ -14,6 +14,7 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...media.anonymization.detection import Detector
+    from ...media.anonymization.face_covers import Cover
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +33,12 @@ class FaceOptions:
             raise UsageError(
                 "--sensitivity and --also-detector need the face detector", advice="leave out --aligned"
             )
+
+    def chosen_cover(self) -> Cover:
+        """Return the cover that `--cover` names."""
+        from ...media.anonymization.face_covers import Cover
+
+        return Cover(self.cover)
 
     def open_detector(self) -> Detector:
         """Load the face detector that the options choose."""

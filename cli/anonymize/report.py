@@ -23,8 +23,10 @@ OPTIONS: Final = {
 }
 
 
-def print_report(report: AnonymizationReport, out: Path | S3Path, *, as_json: bool) -> None:
+def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool) -> None:
     """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
+    from ...media.files.s3_folders import location_of
+
     content = {
         "images": [_file_json(file) for file in report.files],
         "without_face": [str(file.result) for file in report.without_face],
@@ -53,7 +55,7 @@ def print_report(report: AnonymizationReport, out: Path | S3Path, *, as_json: bo
             f"note: {counted(rewritten, 'earlier result')} changed. Replace any copy that you have published. If "
             "you had registered one with other pixels, submit it again and retract the earlier registration."
         )
-    _say_folder(report, out)
+    _say_folder(report, location_of(out))
     raise_failures((item.source, item.error) for item in report.failed)
 
 

@@ -12,6 +12,7 @@ import dataclasses
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -167,16 +168,10 @@ def anonymize_files(
     Raises:
         TargetExistsError: `out` has other files or results of other options, or is in use by another process.
     """
-    anonymizer = Anonymizer(
-        detector=detector,
-        painter=painter or shipped_painter(),
-        stand_ins=stand_ins,
-        marker=marker,
-        steer=steer,
-        cover=cover,
-        replace=replace,
-        keep_credit=keep_credit,
-        output=OutputOptions(max_size=max_size, file_format=file_format, quality=quality),
+    output = OutputOptions(max_size=max_size, file_format=file_format, quality=quality)
+    with_models = partial(Anonymizer, detector=detector, painter=painter or shipped_painter(), marker=marker)
+    anonymizer = with_models(
+        stand_ins=stand_ins, steer=steer, cover=cover, replace=replace, keep_credit=keep_credit, output=output
     )
     with open_run(paths, out, anonymizer, _review(review_folder, decisions), on_left_out) as run:
         return run.finish_all(on_progress, Workers(count=workers, engine=engine, ray_address=ray_address))

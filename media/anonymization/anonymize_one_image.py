@@ -75,12 +75,10 @@ def anonymize_image(
 
     Args:
         data: the bytes of an image file.
-        detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for an image that is
-            already an aligned face crop.
+        detector: finds the faces. Get one from `open_detector`, or pass `ALIGNED` for an aligned face crop.
         steer: give each new face the pose, light, skin tone and a few attributes of the real one.
         painter: the model that draws the new faces; by default the built-in one.
-        stand_ins: generated portraits, from `open_stand_ins`. A face wider than 105 pixels is then replaced
-            with that of a random portrait that fits.
+        stand_ins: generated portraits, from `open_stand_ins`. A random one replaces each face wider than 105 pixels.
         rng: for repeatable results; by default every call draws new faces.
         cover: what a face gets if it is not replaced: `"fill"` (a grey oval), `"blur"` or `"mosaic"`.
         replace: if False, every face is covered.
