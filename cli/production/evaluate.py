@@ -118,7 +118,9 @@ def evaluate(
     pixel statistics, speed and, if the run folder has the training state, the discriminator's accuracy. The
     same figures for real training faces are printed for comparison.
     """
+    from ...gan.data.face_framing import framed_like_portraits
     from ...gan.device import open_device
+    from ...gan.faces.generation import draws_portraits
     from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
@@ -135,6 +137,8 @@ def evaluate(
     ]
     loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
     faces = load_faces(data, loaded.width, people=loaded.people)
+    if draws_portraits(loaded):
+        faces = framed_like_portraits(data, faces).named_by(loaded.people)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(

@@ -387,10 +387,14 @@ def _release_filter(
         return None
     from ...consensus.audit.privacy_claims import UNNAMED
     from ...gan.batch.build_release_filter import calibrate_filter, reference_resolution
+    from ...gan.data.face_framing import framed_like_portraits
+    from ...gan.faces.generation import draws_portraits
 
     loaded = source.loaded
     resolution = reference_resolution(min(loaded.width, loaded.height), reference.filter_kind)
     faces = load_faces(reference.faces, resolution, people=loaded.people)
+    if draws_portraits(loaded):
+        faces = framed_like_portraits(reference.faces, faces)
     release_filter = calibrate_filter(
         faces,
         holdout_share=reference.holdout_share,
@@ -417,6 +421,7 @@ def _ray_work(
     """
     from ...gan.batch.build_release_filter import open_reference_filter
     from ...gan.batch.ray_engine import RayWork
+    from ...gan.faces.generation import draws_portraits
 
     loaded, make_filter = source.generator, None
     if loaded is None:
@@ -430,6 +435,7 @@ def _ray_work(
             false_match_rate=reference.false_match_rate,
             kind=reference.filter_kind,
             people=loaded.people,
+            is_for_portraits=draws_portraits(loaded),
         )
     return RayWork(
         generator=loaded.path.resolve(),

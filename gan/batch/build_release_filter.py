@@ -11,6 +11,7 @@ from pathlib import Path
 from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
+from ..data.face_framing import framed_like_portraits
 from ..data.identities import PeopleRule, PeopleSource
 from .release_filter import ReferenceFilter, compared_side
 
@@ -40,12 +41,15 @@ def open_reference_filter(
     false_match_rate: float,
     kind: str = "pixels",
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
+    is_for_portraits: bool = False,
 ) -> ReferenceFilter:
     """Read the real faces at `path`, and build a filter that rejects generated images resembling the training ones.
 
     `resolution` is the side of the generated images.
     """
     faces = open_dataset(path, resolution=reference_resolution(resolution, kind))
+    if is_for_portraits:
+        faces = framed_like_portraits(path, faces)
     return calibrate_filter(
         faces, holdout_share=holdout_share, false_match_rate=false_match_rate, kind=kind, people=people
     )
@@ -69,7 +73,8 @@ def calibrate_filter(
     training, held_out = calibration_split(faces, holdout_share=holdout_share, people=people)
     with threadpool_limits(limits=1):
         release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
-        if _has_ignored_guess(faces, people):  # any of the faces may have been trained on
+        # Any of the faces may have been trained on. Up to 0.4.0, a placeholder in a table counted as a person.
+        if _has_ignored_guess(faces, people) or faces.census.ignored_names:
             release_filter.add_references(held_out)
     return release_filter
 

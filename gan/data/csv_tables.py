@@ -45,6 +45,8 @@ _ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
 Columns = frozenset[str]
 IsHeader = Callable[[Columns], bool]
 
+_NUMBER: Final = re.compile(r"[-+]?[\d.,]+(e[-+]?\d+)?", re.IGNORECASE)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CsvRow:
@@ -90,9 +92,13 @@ def split_cell_lines(rows: Sequence[CsvRow], columns: Sequence[str]) -> list[int
     """Return the lines in which an unquoted delimiter, as in `Lee, Ann`, may have split a cell of these `columns`.
 
     Such a row has a value beyond the last column. Or it is longer than other rows, and the rest of the split
-    cell has moved into a later column, which other rows leave empty.
+    cell has moved into a later column, which other rows leave empty. Numbers that every row has beyond the last
+    column are a column without a heading.
     """
     usual = min((len(row.surplus) for row in rows), default=0)
+    is_column = all(all(map(_NUMBER.fullmatch, row.surplus[len(row.surplus) - usual :])) for row in rows)
+    if usual and is_column:
+        return [row.line for row in rows if len(row.surplus) > usual]
     optional = {
         name for row in rows if len(row.surplus) == usual for name, cell in row.cells.items() if not cell
     }

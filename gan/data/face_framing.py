@@ -8,13 +8,17 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from enum import StrEnum
+from pathlib import Path
 from typing import Final
+
+from PIL import Image
 
 from ...media.anonymization.alignment import Placement
 from ...media.anonymization.crop_geometry_and_attributes import SIDE
 from ...media.anonymization.detection.crop_alignment_check import fits_framing
 from ...media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
-from .decode_image import Pixels
+from .datasets import FaceSet, open_dataset
+from .decode_image import Pixels, fit
 
 SAMPLE_IMAGES: Final = 64
 """Most images that are examined to recognise a framing."""
@@ -62,3 +66,25 @@ def recognise_framing(images: Sequence[Pixels] | Pixels) -> FaceFraming:
     }
     best = max(fitting, key=fitting.__getitem__)
     return best if 2 * fitting[best] >= len(sample) else FaceFraming.DETECT
+
+
+def framed_like_portraits(path: Path, faces: FaceSet) -> FaceSet:
+    """Return the data set `faces`, which was read from `path`, in the framing that a portrait generator draws.
+
+    Faces in CelebA's framing are read again and cut, as training cuts them. Others are returned as they are.
+    """
+    if recognise_framing(faces.images) is not FaceFraming.CELEBA:
+        return faces
+    return open_dataset(path, resolution=faces.resolution, cut=_cut_like_fairface)
+
+
+def _cut_like_fairface(image: Image.Image, resolution: int | None) -> Pixels:
+    placement, side = fixed_placement(FaceFraming.CELEBA, fit(image, None)), resolution or min(image.size)
+    width = placement.scale * SIDE / FAIRFACE_CROP_WIDTH
+    corner = placement.origin + placement.step * FACE_CENTRE + (0.5 + 0.5j) - width * FAIRFACE_CENTRE
+    left, top = (
+        min(max(at, 0), full - width) for at, full in zip((corner.real, corner.imag), image.size, strict=True)
+    )
+    return fit(
+        image.resize((side, side), Image.Resampling.BICUBIC, (left, top, left + width, top + width)), None
+    )

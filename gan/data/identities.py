@@ -136,6 +136,7 @@ class IdentityResolver:
             if image in identities and normalise_name(identities[image]) != normalise_name(who):
                 disputed.append(row.line)
             identities[image] = who
+        self._census.ignored_names += len(split) + len(placeholders)
         if split:
             self._census.remarks.append(
                 f"{file.path} has more cells than columns in {len(split):,} of its rows, first in line "

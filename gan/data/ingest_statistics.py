@@ -35,18 +35,21 @@ class IngestStatistics:
         tables: number of label tables read.
         left_out: number of unused files, by reason.
         remarks: warnings and notes for the user, one sentence each.
+        ignored_names: number of rows in label tables whose name is a placeholder or may be incomplete.
     """
 
     pictures: int = 0
     tables: int = 0
     left_out: Counter[str] = field(default_factory=Counter)
     remarks: list[str] = field(default_factory=list)
+    ignored_names: int = 0
 
     @classmethod
     def of(cls, parts: Sequence[IngestStatistics]) -> IngestStatistics:
         """Add up the statistics of several data sets."""
         return cls(
             pictures=sum(part.pictures for part in parts),
+            ignored_names=sum(part.ignored_names for part in parts),
             tables=sum(part.tables for part in parts),
             left_out=sum((part.left_out for part in parts), Counter()),
             remarks=[line for part in parts for line in part.remarks],

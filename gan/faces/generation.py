@@ -179,13 +179,18 @@ class Renderer:
         return portrait_codes(self.seed, indices, self.portraits)[0]
 
 
+def draws_portraits(source: object) -> bool:
+    """Return whether a source of images is a portrait generator."""
+    return isinstance(source, OnnxGenerator) and source.is_portraits
+
+
 def portrait_options_for(loaded: object, given: PortraitOptions | None) -> PortraitOptions | None:
     """Return the options with which a generator draws people, or None if it is no portrait generator.
 
     Raises:
         ConfigError: options are given, but the source of the images cannot follow them.
     """
-    if isinstance(loaded, OnnxGenerator) and loaded.is_portraits:
+    if draws_portraits(loaded):
         return given or PortraitOptions()
     if given not in {None, PortraitOptions()}:
         raise ConfigError(

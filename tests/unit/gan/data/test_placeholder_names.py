@@ -31,6 +31,8 @@ def test_names_and_numbers_are_people(cell):
         ("identity,note", ["Bob,", "Lee, Ann,", "Cy,dark", "Lee, Ann,dark"], ["Bob", "", "Cy", ""], "first in line 3"),
         ("identity", ["Ann,", "Bob,,", "Cy", "Di, "], ["Ann", "Bob", "Cy", "Di"], None),
         ("identity,age", ["Ann,30,", "Bob,40", "Cy,50,", "Di,60"], ["Ann", "Bob", "Cy", "Di"], None),
+        ("identity", ["Ann,0.98", "Bob,1", "Cy,0.5", "Di,2e-3"], ["Ann", "Bob", "Cy", "Di"], None),
+        ("identity", ["Lee, Ann,0.98", "Bob,1", "Cy,0.5", "Di,0"], ["", "Bob", "Cy", "Di"], "first in line 2"),
     ],
 )  # fmt: skip
 def test_a_doubtful_row_names_nobody_and_is_reported(tmp_path, header, cells, people, remark):

@@ -1,0 +1,33 @@
+"""The release filter compares with every face that a generator may have learned, as that generator saw it."""
+
+import numpy as np
+from PIL import Image
+
+from facechain.gan.batch.build_release_filter import open_reference_filter
+from facechain.gan.data.datasets import open_dataset
+from facechain.gan.data.face_framing import framed_like_portraits
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_any_generator
+from support.faces import made_faces, write_folder
+
+OPTIONS = {"holdout_share": 0.5, "false_match_rate": 1e-4}
+
+
+def test_a_portrait_that_copies_a_wider_crop_is_rejected(tmp_path):
+    renderer = Renderer(open_any_generator("celeba-32")[0], seed=bytes(32), device="cpu")
+    for index, pixels in renderer.render(range(256)):
+        Image.fromarray(pixels).resize((64, 64), Image.Resampling.BICUBIC).save(tmp_path / f"{index}.png")
+    wide = open_dataset(tmp_path, resolution=64)
+    copies = np.stack([Image.fromarray(face[20:, 10:54]).resize((128, 128)) for face in wide.images])
+    release_filter = open_reference_filter(tmp_path, resolution=128, is_for_portraits=True, **OPTIONS)
+    assert (~release_filter.check(copies).accepted).sum() >= 0.4 * len(copies)  # the half that was trained on
+    assert open_reference_filter(tmp_path, resolution=128, **OPTIONS).check(copies).accepted.mean() > 0.9
+    assert framed_like_portraits(tmp_path, wide).digest == wide.digest
+
+
+def test_faces_that_an_earlier_release_split_by_a_placeholder_are_all_compared(tmp_path):
+    folder = write_folder(made_faces(people=256, per_person=1), tmp_path / "faces")
+    header, *rows = (folder / "labels.csv").read_text().splitlines()
+    (folder / "labels.csv").write_text("\n".join([header, *(f"{row.split(',')[0]},unknown" for row in rows)]))
+    release_filter = open_reference_filter(folder, resolution=16, **OPTIONS)
+    assert not release_filter.check(open_dataset(folder, resolution=16).images).accepted.any()
