@@ -139,6 +139,11 @@ def describe_regeneration(found: Regeneration) -> str:
 
 def explain_difference(found: Regeneration, story: Provenance) -> str:
     """Return sentences that say where an image was generated and regenerated, and what a difference means."""
+    if found.is_exact_everywhere and not found.is_within_rounding:
+        return (
+            "This generator gives the same pixels on every machine, so its rounding does not explain the difference. "
+            "Only a watermark that was embedded afterwards can round differently."
+        )
     places = (
         f"The batch was generated on {_computer(generation_details(story))}, and this image again on "
         f"{_computer(found.computed_by)}. Devices and library versions round differently"

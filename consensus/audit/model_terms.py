@@ -32,11 +32,16 @@ CELEBA_GENERATORS: Final = frozenset(
 def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
     """Return the terms of use of a model's images, or None if they are unknown.
 
-    `weights` is the hash that the training stage names, in hex, and `details` are that stage's. If it states no
-    terms, those of `celeba-32` apply to that generator and to any whose training started from it.
+    `weights` is the hash that the training stage names, in hex, and `details` are that stage's. Whatever it
+    states, the terms of `celeba-32` apply to that generator and to any whose training started from it.
     """
-    is_from_celeba = not CELEBA_GENERATORS.isdisjoint({weights, details.get("start_sha256")})
-    return details.get(TERMS) or (CELEBA_TERMS if is_from_celeba else None)
+    stated, origins = (
+        details.get(TERMS),
+        {weights, details.get("start_sha256"), *details.get("start_parts", "").split()},
+    )
+    if CELEBA_GENERATORS.isdisjoint(origins) or (stated or "").startswith(CELEBA_TERMS):
+        return stated or None
+    return f"{CELEBA_TERMS}; the author also states: {stated}" if stated else CELEBA_TERMS
 
 
 def registered_terms(story: Provenance) -> str | None:

@@ -47,7 +47,7 @@ def open_image_folder(path: Path) -> ImageFolder:
     Raises:
         DatasetError: there is no image, or the first one cannot be decoded.
     """
-    terms = _recorded_terms(path)
+    terms = _recorded_terms(path) or (_recorded_terms(path.parent) if path.name == "images" else None)
     if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
         path /= IMAGES
     statistics, names, size = IngestStatistics(), [], None

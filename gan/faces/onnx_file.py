@@ -10,14 +10,18 @@ Source: `onnx/onnx.proto` for the field numbers, and the encoding guide of Proto
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 RANDOM_OPERATORS: Final = frozenset(
     {"Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike"}
 )
+LOOP_OPERATORS: Final = frozenset({"Loop", "Scan", "SequenceMap"})
 STANDARD_DOMAINS: Final = frozenset({"", "ai.onnx"})
 MAX_DEPTH: Final = 64
+MAX_NODES: Final = 200_000
+"""Most operators once every call of a function is replaced by its body, as ONNX Runtime does when it loads a file."""
 MAX_FIELDS: Final = 5_000_000
 """Most fields that are read of one file, so that a refusal comes within seconds. StyleGAN2 has under 100,000."""
 
@@ -57,9 +61,14 @@ def check_onnx(content: bytes) -> None:
     """Raise `OnnxRefused` unless `content` is a self-contained ONNX model without random operators or loops."""
     operators: set[tuple[str, str]] = set()
     functions: set[tuple[str, str]] = set()
+    calls: defaultdict[tuple[str, str] | None, Counter[tuple[str, str]]] = defaultdict(Counter)
+    caller = None
     for kind, fields in _Reader().messages("model", memoryview(content), 0):
+        if kind == "function":  # its nodes follow
+            caller = _text(fields, _FUNCTION_DOMAIN), _text(fields, _FUNCTION_NAME)
         if kind == "node":
-            operators.add((_text(fields, _NODE_DOMAIN), _text(fields, _NODE_OPERATOR)))
+            operators.add(operator := (_text(fields, _NODE_DOMAIN), _text(fields, _NODE_OPERATOR)))
+            calls[caller][operator] += 1
             _check_node(fields)
         elif kind == "function" and not _text(fields, _FUNCTION_DOMAIN).startswith(_RUNTIME_DOMAINS):
             functions.add((_text(fields, _FUNCTION_DOMAIN), _text(fields, _FUNCTION_NAME)))
@@ -76,6 +85,20 @@ def check_onnx(content: bytes) -> None:
                 f"uses the operator {name!r:.80} of {domain!r:.80}, which is not in the ONNX standard; export it "
                 "without optimisations for one runtime"
             )
+    _check_inlined_size(calls)
+
+
+def _check_inlined_size(calls: Mapping[tuple[str, str] | None, Mapping[tuple[str, str], int]]) -> None:
+    """Refuse functions that grow too large when inlined. `calls` counts the operators of each, and under None the graph's."""
+    sizes: dict[tuple[str, str] | None, int] = {}
+    for _ in range(MAX_DEPTH):
+        before = sizes
+        sizes = {name: sum(n * before.get(key, 1) for key, n in used.items()) for name, used in calls.items()}
+        if max(sizes.values(), default=0) > MAX_NODES:
+            break
+        if sizes == before:
+            return
+    raise OnnxRefused(f"is too complex: the limit is {MAX_NODES:,} operators, with its functions inlined")
 
 
 def _check_node(fields: _Fields) -> None:
@@ -87,8 +110,10 @@ def _check_node(fields: _Fields) -> None:
             f"uses the random operator {name}, so nobody could generate its images again; export it in "
             "evaluation mode and with constant noise"
         )
-    if name == "Loop":
-        raise OnnxRefused("uses the operator Loop, which might never end; export it with its loops unrolled")
+    if name in LOOP_OPERATORS:
+        raise OnnxRefused(
+            f"uses the operator {name}, which might never end; export it with its loops unrolled"
+        )
 
 
 def _text(fields: _Fields, wanted: int) -> str:

@@ -29,10 +29,12 @@ ONNX_FILE: Final = "generator.onnx"
 MAX_ONNX_BYTES: Final = 2**29
 """Size limit of the file. StyleGAN2 at 1024 pixels takes a quarter of it."""
 MAX_LATENT_DIMENSION: Final = 2**16
-MAX_FIXED_BATCH: Final = 4_096
+MAX_FIXED_BATCH: Final = 64
 MAX_SIDE: Final = 4_096
 MAX_CALL_PIXELS: Final = 2**26
 """Most pixels of one micro-batch, whose size a stranger's registration can dictate to an auditor."""
+MAX_CALL_LATENTS: Final = 2**22
+"""Most numbers in the latent vectors of one micro-batch, for the same reason."""
 METADATA_KEY: Final = "facechain"
 LEVELS_NOT_UNITS: Final = 32
 """An image with a value above this, and none below zero, is taken to be in grey levels instead of [-1, 1]."""
@@ -45,7 +47,7 @@ Floats = NDArray[np.float32]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OnnxGenerator:
-    """A generator in an ONNX file that was checked and has made one trial image."""
+    """A generator in an ONNX file that was checked and has made two trial images."""
 
     network: OnnxNetwork = field(repr=False)
     """The network, ready to run on the CPU."""
@@ -74,7 +76,10 @@ class OnnxRenderer:
     """
 
     def __init__(self, generator: OnnxGenerator, device: str, *, micro_batch: int) -> None:
-        most = MAX_CALL_PIXELS // (generator.width * generator.height)
+        most = min(
+            MAX_CALL_PIXELS // (generator.width * generator.height),
+            MAX_CALL_LATENTS // generator.latent_dimension,
+        )
         check_range(
             f"the micro-batch for images of {generator.width}x{generator.height}", micro_batch, 1, most
         )
@@ -154,7 +159,7 @@ def _latent_dimension(network: OnnxNetwork, path: Path) -> int:
             return int(shape[1])
     found = "; ".join(f"{item.name!r}, a {item.type} of shape {item.shape}" for item in inputs) or "none"
     raise CheckpointError(
-        f"{path} must have one float32 input of shape (N, D), with a fixed D, but it has {found:.300}",
+        f"{path} must have one float32 input of shape (N, D), with a fixed D and an N that is free or at most {MAX_FIXED_BATCH}, but it has {found:.300}",
         hint=EXPORT_HINT,
     )
 
@@ -181,12 +186,16 @@ def _trial_latents(count: int, dimension: int, *, is_portraits: bool) -> Floats:
 
 
 def _trial_size(network: OnnxNetwork, path: Path, dimension: int, *, is_portraits: bool) -> tuple[int, int]:
-    """Generate one image, and return its height and width. Exported files often do not declare them."""
-    (image,) = _run(network, _trial_latents(1, dimension, is_portraits=is_portraits), path)
+    """Generate two images, and return their height and width. Exported files often do not declare them."""
+    image, other = _run(
+        network, _trial_latents(2, dimension, is_portraits=is_portraits), path, one_by_one=True
+    )
     if image.min() >= 0 and image.max() > LEVELS_NOT_UNITS:
         raise CheckpointError(
             f"{path} gives values up to {image.max():.0f}, but they must be in [-1, 1]", hint=EXPORT_HINT
         )
+    if np.array_equal(image, other):
+        raise CheckpointError(f"{path} is no generator: it gives the same image for different inputs")
     return image.shape[1], image.shape[2]
 
 

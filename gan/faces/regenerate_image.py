@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -60,6 +60,8 @@ class Regeneration:
     """The largest difference of any value, or None if only the hash could be compared, and it differs."""
     computed_by: Mapping[str, str]
     """The kind of device and the version of the library that came closest."""
+    is_exact_everywhere: bool = False
+    """Whether the generator is the built-in one whose pixels do not depend on the machine."""
 
     @property
     def is_within_rounding(self) -> bool:
@@ -88,7 +90,8 @@ def regenerate(
         pixels = None
     code, reader = watermark_code(image.seed, image.index), trustmarks or TrustMarkReader(None)
     inexact = []
-    for renderer in _renderers(image, _registered_file(image.model, generator), device):
+    path = _registered_file(image.model, generator)
+    for renderer in _renderers(image, path, device):
         ((_, plain),) = renderer.render([image.index])
         for found in itertools.chain([plain], _watermarked(plain, code, reader)):
             if _hash_of(found) == image.pixel_hash:
@@ -97,7 +100,8 @@ def regenerate(
             if pixels is not None and pixels.shape == found.shape:
                 levels = int(np.abs(pixels.astype(np.int16) - found).max())
             inexact.append(Regeneration(is_exact=False, difference_levels=levels, computed_by=renderer.facts))
-    return min(inexact, key=lambda result: result.difference_levels or 0)
+    closest = min(inexact, key=lambda result: result.difference_levels or 0)
+    return replace(closest, is_exact_everywhere=image.model == file_digest(BUILT_IN["portraits"]))
 
 
 def reproduces(

@@ -232,6 +232,8 @@ def test_the_terms_of_celeba_32_apply_to_its_earlier_registrations_and_its_desce
     weights = read_stages(ASSETS / "stage.json")[1].artifact.hex()
     assert model_terms(weights, {}) == model_terms("other", {"start_sha256": weights}) == CELEBA_TERMS
     assert model_terms("other", {}) is None
+    assert model_terms("other", {"start_parts": f"other {weights}"}) == CELEBA_TERMS
+    assert model_terms(weights, {"terms": "CC0"}) == f"{CELEBA_TERMS}; the author also states: CC0"
 
 
 WITHOUT_PACKAGES = """

@@ -21,6 +21,15 @@ from facechain.gan.provenance_records import make_record, write_stages
 from support.onnx_generators import write_generator, write_portraits
 
 SEED = bytes(range(32))
+NO_WEIGHTS = numpy_helper.from_array(np.zeros((16, 192), np.float32), "weights")
+
+
+def doubling_functions(model):
+    """Add 40 functions, each of which calls the one before it twice."""
+    for number in range(40):
+        called = {"op_type": f"f{number - 1}", "domain": "own"} if number else {"op_type": "Neg"}
+        nodes = [helper.make_node(inputs=[a], outputs=[b], **called) for a, b in ("xy", "yz")]
+        model.functions.append(helper.make_function("own", f"f{number}", ["x"], ["z"], nodes, []))
 
 
 def rendered(path, indices=range(6), **options):
@@ -100,6 +109,9 @@ CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
         (in_function, "random operator RandomNormalLike"),
         (adding(helper.make_node("Dropout", ["flat", "", "flag"], ["d"])), "random operator Dropout"),
         (adding(helper.make_node("Loop", [], ["l"])), "Loop"),
+        (adding(helper.make_node("Scan", [], ["l"])), "Scan"),
+        (doubling_functions, "with its functions inlined"),
+        (lambda model: model.graph.initializer[0].CopyFrom(NO_WEIGHTS), "same image for different inputs"),
         (
             adding(helper.make_node("Gelu", ["flat"], ["g"], domain="com.microsoft")),
             "not in the ONNX standard",
