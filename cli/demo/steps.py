@@ -37,7 +37,7 @@ IMAGES: Final = 1_000
 CLUSTERS: Final = 125
 BLOCKS_WHILE_DOWN: Final = 3
 """How many blocks are mined between killing a node and restarting it, in the demo's test of crash recovery."""
-PRODUCE_SECONDS: Final = 240.0
+PRODUCE_SECONDS: Final = 900.0
 AUDIT_SECONDS: Final = 60.0
 AGREE_SECONDS: Final = 60.0
 MINE_SECONDS: Final = 60.0
