@@ -255,14 +255,13 @@ def produce(
     watermarks = watermark.open()
     store = ImageStore(store_url or str(target.data_dir.root / STORE_FOLDER))
     source = origin.open(is_model_registered=asked.model_statement is not None)
-    has_seed = source.generator is not None or watermarks is not None
+    has_seed, is_on_ray = source.generator is not None or watermarks is not None, cluster.engine == "ray"
+    annotate = _annotator("cpu" if is_on_ray else source.device) if expression else lambda _: None
     options, warnings = asked.options(source, has_seed=has_seed), asked.warn_of_seed() if has_seed else []
     marking = _marker(mark_signer, source, target.data_dir, key, watermarks) if is_marked else nullcontext()
     with marking as mark:
         release_filter = _release_filter(reference, source, warnings)
-        work = (
-            _ray_work(source, options, store, reference, release_filter) if cluster.engine == "ray" else None
-        )
+        work = _ray_work(source, options, store, reference, release_filter) if is_on_ray else None
         with bars() as report, _engine(work, cluster) as engine:
             batch = make_batch(
                 out,
@@ -274,9 +273,7 @@ def produce(
                 store=store,
                 engine=engine,
                 on_progress=report,
-                annotate=_annotator(source.device if work is None else "cpu")
-                if expression
-                else lambda _: None,
+                annotate=annotate,
                 mark=mark,
                 watermarks=watermarks,
                 fit_clusters=fit_default_clusters,
