@@ -225,8 +225,8 @@ def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:
         )
         why = "the node does not hold that file" if is_published else "that file is not published"
         yield f"The image was not compared with the registered one, because {why}."
-    if lookup.match is not None and lookup.match.comparison is not None and lookup.match.comparison.is_framed:
-        yield "What surrounds the match looks like a frame or a page, and nothing is known about it."
+    if lookup.upload_error:
+        yield sentence(f"The node did not compare the image: {lookup.upload_error}")
     if lookup.is_compared_by_node:
         yield "The node compared the pixels with a file that it does not hand out, so its result was not verified."
     for reason in lookup.judgement.reasons:

@@ -161,6 +161,8 @@ class Lookup:
     """The registered images that the checked image's further watermarks refer to."""
     is_compared_by_node: bool = False
     """Whether a client took the result of a pixel comparison from a node, instead of making it itself."""
+    upload_error: str = ""
+    """Why a node did not make a comparison that a client asked for; empty if there was no such failure."""
 
     @property
     def provenance(self) -> Provenance | None:
@@ -342,16 +344,18 @@ async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
     if found.watermark is None:
         return found
     own = {claim.story.record.pixel_hash for claim in found.judgement.claims if claim.story is not None}
-    images = []
+    # A photograph with covered faces gets no watermark, so one that is found in it belongs to a source.
+    is_covered = found.provenance is not None and found.provenance.has_covered_faces
+    images, is_single = [], not (found.watermark.others or is_covered)
     for watermark in (found.watermark, *found.watermark.others):
         named = await registry.named_by(watermark.code)
         candidate = next((item for item in named if item.pixel_hash in own), None)
-        if own and not found.watermark.others:
+        if own and is_single:
             candidate = candidate or next(iter(named), None)
         candidate = candidate or await _closest_named(registry, named, found.visual)
         if candidate is None:
             continue
-        if not found.watermark.others:
+        if is_single:
             return replace(found, named=candidate)
         original = (
             found.judgement if candidate.pixel_hash in own else await registry.judge_original(candidate)
@@ -376,7 +380,12 @@ async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
             -item.provenance.height,
         ),
     )
-    return replace(found, watermark=first.watermark, named=first.candidate, others=tuple(others))
+    return replace(
+        found,
+        watermark=first.watermark,
+        named=first.candidate,
+        others=tuple(images if is_covered else others),
+    )
 
 
 async def _with_source_type(registry: Registry, candidate: Candidate, original: Judgement) -> Candidate:

@@ -84,6 +84,19 @@ def check_watermark(lookup: Lookup) -> SignalResult:
     watermark, named, match, provenance = lookup.watermark, lookup.named, lookup.match, lookup.provenance
     if watermark is None or named is None:
         return unregistered_watermark(watermark)
+    source = next(
+        (item for item in lookup.others if item.candidate.outcome is not ComparisonOutcome.DIFFERENT), None
+    )
+    if source is not None and match is None and provenance is not None and provenance.has_covered_faces:
+        carries = f"carries the watermark of an image that {_registered_as(source.provenance)}"
+        return SignalResult(
+            layer=Signal.WATERMARK,
+            finding=Finding.ALTERED,
+            text=f"it {carries}",
+            sure=Confidence.MEDIUM,
+            headline=f"This image is registered as {provenance.claimed_as}, but {carries}.",
+            confirmed=source.candidate.is_confirmed and source.candidate.part is None,
+        )
     if provenance is None or provenance.record.pixel_hash != named.pixel_hash:
         return _of_another_image(named, is_alone=provenance is None)
     place = f"image {provenance.record_index} of batch {provenance.batch.hex()}, registered in block {provenance.height}"
@@ -261,12 +274,13 @@ def _limits(lookup: Lookup, match: Candidate, provenance: Provenance) -> Iterato
             yield "Other registered images were found in it too, and nothing is known about the rest."
         else:
             yield "Nothing is known about the rest."
-    elif (
-        match.is_confirmed
-        and match.outcome is ComparisonOutcome.SAME
-        and max(comparison.reference_size) < max(header.width, header.height)
-    ):
-        yield "Only a small version of the original was compared, so small edits may be missed."
+    elif match.is_confirmed:
+        if comparison.is_framed:
+            yield "It fills only a part of this image, and nothing is known about the rest."
+        if match.outcome is ComparisonOutcome.CHANGED:
+            yield "Nothing is known about the areas that differ."
+        elif max(comparison.reference_size) < max(header.width, header.height):
+            yield "Only a small version of the original was compared, so small edits may be missed."
 
 
 def _without_comparison(lookup: Lookup, match: Candidate, provenance: Provenance) -> str:

@@ -105,8 +105,11 @@ class MarkDetector:
                 reason = error.diagnostics()
                 self.unreachable = reason if isinstance(error, UnreachableError) else ""
             else:
-                is_believed = isinstance(registry, UploadingRegistry) and registry.is_node_believed
-                return replace(found, is_compared_by_node=is_believed)
+                if not isinstance(registry, UploadingRegistry):
+                    return found
+                return replace(
+                    found, is_compared_by_node=registry.is_node_believed, upload_error=registry.upload_error
+                )
         return NoLookup(reason=reason, watermark=await registry.read_watermark())
 
 

@@ -21,10 +21,11 @@ from facechain.node.settings.data_dir import DataDir
 from support.answers import check_answer, page_of, request
 from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
-from support.marking import chain, signer_files
+from support.marking import chain, marker, signer_files
 from support.photographs import file_of
 from support.portrait import make_portrait, picture_of
 from support.scenes import scene
+from support.submitting import submit
 
 
 @pytest.fixture
@@ -115,6 +116,37 @@ def test_the_command_sends_an_image_only_on_request_and_small_references_are_men
         found = node.detect(copy, upload=True).found
     assert (found.confirmed, sent) == (True, [copy])
     assert re.match("This is a copy of .* so small edits may be missed", found.headline)
+
+    monkeypatch.setattr(NodeApi, "detection_answer", lambda api, _: send(api, b"refused by the node"))
+    with NodeClient(keeper.url) as node:
+        found = node.detect(copy, upload=True).found
+    assert (found.finding, found.confirmed) == ("altered", False)
+    assert found.not_checked[-1].startswith("The node did not compare the image")
+
+
+def test_an_answer_leaves_open_what_surrounds_a_copy_and_what_was_pasted_into_it(keeper, connect):
+    with connect() as client:
+        copy = opened(client.mark(ImageOps.autocontrast(scene(4, (320, 320))), "m"))
+        client.flush(wait=1)
+    copy.paste(portrait().resize((80, 80)), (120, 120))
+    headline = ask(keeper, jpeg(ImageOps.expand(copy, 50)))["headline"]
+    assert headline.endswith("nothing is known about the rest. Nothing is known about the areas that differ.")
+
+
+def test_a_watermark_outweighs_a_registration_as_a_photograph_with_covered_faces(
+    keeper, connect, tmp_path, capsys
+):
+    with connect() as client:
+        covered = opened(client.mark(ImageOps.autocontrast(scene(5, (320, 320))), "m"))
+        client.flush(wait=1)
+    covered.paste("grey", (130, 130, 170, 170))
+    with marker() as mark:
+        data = mark.for_covered_faces()(file_of(covered))
+    (tmp_path / "covered.png").write_bytes(data)
+    output(capsys, *submit(tmp_path / "covered.png", "--private"))
+    found = ask(keeper, data)
+    assert (found["result"], found["confirmed"]) == ("altered", True)
+    assert "covered faces, but carries the watermark of an image that" in found["headline"]
 
 
 def test_a_crop_of_two_joined_images_leads_to_the_joined_one(keeper, connect):

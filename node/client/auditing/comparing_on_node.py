@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from ....media.matching.comparison import Box, Comparison, ComparisonOutcome, Part
 from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
+from ..base.errors import ClientError
 from ..base.responses import AnswerError, Fields
 from .remote_registry import RemoteRegistry
 
@@ -23,6 +24,8 @@ class UploadingRegistry(RemoteRegistry):
     """The node's comparisons by the hash of the registered file; None while the image has not been uploaded."""
     is_node_believed: bool = False
     """Whether one of these comparisons was used."""
+    upload_error: str = ""
+    """Why the upload failed, if it did. The look-up then goes on without the node's comparisons."""
 
     async def search_visually(self) -> VisualSearch:
         found = await RemoteRegistry.search_visually(self)
@@ -41,8 +44,11 @@ class UploadingRegistry(RemoteRegistry):
 
     async def _ask_node(self, candidate: Candidate) -> Comparison | None:
         if self.compared_by_node is None:
-            answer = await self.client.detection_answer(self.image.data)
-            self.compared_by_node = _comparisons(Fields.of("detection", answer))
+            try:
+                answer = await self.client.detection_answer(self.image.data)
+                self.compared_by_node = _comparisons(Fields.of("detection", answer))
+            except ClientError as error:
+                self.compared_by_node, self.upload_error = {}, error.diagnostics()
         found = self.compared_by_node.get(candidate.file_hash)
         self.is_node_believed |= found is not None
         return found
