@@ -118,6 +118,11 @@ class ResultEntry:
         return not (self.hidden or self.kept or self.dropped)
 
     @property
+    def is_corrected(self) -> bool:
+        """Whether a decision has hidden, kept or dropped anything."""
+        return bool(self.chosen or self.boxes or self.kept or self.dropped)
+
+    @property
     def all_warnings(self) -> tuple[str, ...]:
         """The `warnings`, and one that names the covers in `uncovered`."""
         places = ", ".join(str(list(box)) for box in self.uncovered)
@@ -204,7 +209,7 @@ class AnonymizationRecord:
     `facechain submit` looks these portraits up on the chain.
     """
     deleted: Mapping[str, ResultEntry] = field(default_factory=dict)
-    """The entries of deleted results that had covers from a review, which apply again if the result is made again."""
+    """The entries of deleted results that a review had corrected. Their covers apply if the result is made again."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
         """Describe for the ledger how the images with these file hashes were anonymised.

@@ -24,7 +24,7 @@ from ..pixels.limits import ImageRejected
 from .alignment import Box
 from .anonymization_json import SHEET_FILE
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
-from .conversion.output_options import OutputOptions
+from .conversion.output_options import OutputOptions, without_suffix
 from .face_covers import Cover
 from .output_listings import RecordedFolder
 from .painter import shipped_painter
@@ -197,6 +197,15 @@ class FolderRun:
     """The hashes of this run's photographs in which something is hidden."""
     _edits: dict[bytes, bool] = field(default_factory=dict)
     """For the hash of each changed result that was compared with its photograph, whether it shows what was hidden."""
+    _corrected: dict[str, list[str]] = field(default_factory=dict)
+    """The names of the corrected results, present or deleted, that this run does not write, by their `without_suffix`."""
+
+    def __post_init__(self) -> None:
+        entries, saved = self.folder.deleted | self.folder.entries, self.review.saved if self.review else {}
+        names = {name for name, entry in entries.items() if entry.is_corrected}
+        names |= {name for name, decisions in saved.items() if decisions.faces or decisions.boxes}
+        for name in sorted(names - {image.output_name for image in self.images}):
+            self._corrected.setdefault(without_suffix(name), []).append(name)
 
     def finish_all(
         self, on_progress: Callable[[str, int, int], object], workers: Workers | None = None
@@ -268,10 +277,15 @@ class FolderRun:
             if name not in self.folder.entries or self.folder.is_taken_by_another(image):
                 raise self.folder.taken_error(image)
             earlier = self.folder.read_result(image), self.folder.entries[name]
+        saved = self.review.saved if self.review else {}
         job = PhotographJob(
             photograph=photograph,
             earlier=earlier,
             deleted=None if earlier else self.folder.deleted.get(name),
+            other_formats=tuple(
+                (saved.get(other), self.folder.entries.get(other) or self.folder.deleted.get(other))
+                for other in (() if earlier else self._corrected.get(without_suffix(name), ()))
+            ),
             needs_mark=self.anonymizer.marker is not None,
         )
         if self.review is None:
@@ -280,7 +294,7 @@ class FolderRun:
             job,
             states=self.review.states(name) if earlier else (),
             decisions=self.review.given.get(name),
-            saved=None if earlier else self.review.saved.get(name),
+            saved=None if earlier else saved.get(name),
             may_rewrite=True,
         )
 

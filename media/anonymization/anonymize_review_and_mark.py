@@ -18,10 +18,10 @@ import numpy as np
 from ...consensus.base.hashing import sha256
 from ..marks.manifest_parser import find_store
 from ..pixels.frames import decoding, open_checked
-from .alignment import Array
+from .alignment import Array, Box
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
-from .conversion.output_options import OutputOptions, Size, converted
+from .conversion.output_options import OutputOptions, Size, converted, scaled_box
 from .cover_reasons import FillReason
 from .detection import Detector, FaceSearch
 from .face_covers import Cover
@@ -38,7 +38,12 @@ from .review.apply_decisions import (
     recovered_areas,
 )
 from .review.decisions import Decision, PhotographDecisions
-from .review.earlier_covers import removed_covers, uncovers_nothing, with_earlier_covers
+from .review.earlier_covers import (
+    removed_covers,
+    uncovers_nothing,
+    with_defaults_recorded,
+    with_earlier_covers,
+)
 from .review.redraw import redraw
 from .review.result_state import ResultState
 from .strip_metadata import BareImage, read_bare
@@ -52,6 +57,9 @@ OTHER_ORIGINAL: Final = (
 )
 HIDDEN_AGAIN: Final = (
     "Faces that were kept or dropped in an earlier result are hidden again. Decide about them anew."
+)
+OTHER_FORMAT: Final = (
+    "A reviewed result has the same name with another suffix. Any covers from that review were applied."
 )
 MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
 
@@ -106,6 +114,8 @@ class PhotographJob:
     """The decisions that the private folder remembers. They count only if there is no earlier result."""
     deleted: ResultEntry | None = None
     """The entry of an earlier result whose file is gone."""
+    other_formats: tuple[tuple[PhotographDecisions | None, ResultEntry | None], ...] = ()
+    """The saved decisions and the entry of each result whose name differs only in its suffix. A new result gets their covers."""
     needs_mark: bool = False
     """Whether the result is to be signed with a C2PA manifest."""
     may_rewrite: bool = False
@@ -153,14 +163,18 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
         data, state, notes = _first_result(job.photograph, anonymizer)
         areas = _inherited(job, state, anonymizer)
         notes += () if job.decisions else _inheritance_notes(job, state)
+        notes += (OTHER_FORMAT,) if job.other_formats else ()
     elif isinstance(known := _earlier_state(job, *job.earlier, anonymizer), ResultState):
         data, state, areas = job.earlier[0], known, list(known.areas)
     else:
         return known and _with_changes(known, job)
+    decided = [area.face.box for area in areas if area.decision and area.kind is AreaKind.FACE]
     if (decisions := job.decisions) is not None:
         if not _is_for_photograph(decisions, state, job.states):
             decisions, notes = decisions.only_hiding(), (*notes, OTHER_ORIGINAL)
         areas, state = _decided(job, areas, state, decisions)
+    if not job.accepts_edits:
+        areas = with_defaults_recorded(areas, [*decided, *_once_visible(job, state)], anonymizer.cover)
     data, state = _corrected(job, data, state, areas, anonymizer)
     is_checked = state.entry.is_checked
     if decisions is not None:
@@ -281,11 +295,10 @@ def _fitted(decisions: PhotographDecisions, state: ResultState, photograph: byte
 
 def _inherited(job: PhotographJob, state: ResultState, anonymizer: Anonymizer) -> list[Area]:
     """Return the areas of a new result, with what earlier decisions had hidden."""
-    saved, size = (
-        job.saved and _fitted(job.saved, state, job.photograph),
-        (state.entry.width, state.entry.height),
-    )
-    areas = with_earlier_covers(state.areas, size, saved, job.deleted, anonymizer.cover)
+    areas, size = list(state.areas), (state.entry.width, state.entry.height)
+    for saved, entry in ((job.saved, job.deleted), *job.other_formats):
+        scaled = saved and _fitted(saved, state, job.photograph)
+        areas = with_earlier_covers(areas, size, scaled, entry, anonymizer.cover)
     return [
         replace(area, decision=Decision(box=area.face.box, action=anonymizer.cover))
         if area.action is Action.REPLACE and not anonymizer.replace
@@ -294,15 +307,23 @@ def _inherited(job: PhotographJob, state: ResultState, anonymizer: Anonymizer) -
     ]
 
 
+def _once_visible(job: PhotographJob, state: ResultState) -> list[Box]:
+    """Return the faces that were kept or dropped in the predecessors of a new result, in its pixels."""
+    boxes, size = list[Box](), (state.entry.width, state.entry.height)
+    for saved, entry in ((job.saved, job.deleted), *job.other_formats):
+        if saved:
+            boxes += (item.box for item in _fitted(saved, state, job.photograph).faces if not item.hides)
+        if entry:
+            boxes += (
+                scaled_box(box, (entry.width, entry.height), size) for box in entry.kept + entry.dropped
+            )
+    return boxes
+
+
 def _inheritance_notes(job: PhotographJob, state: ResultState) -> tuple[str, ...]:
     if job.saved and job.saved.photograph_hash not in {None, state.photograph_hash}:
         return (OTHER_ORIGINAL,)
-    had_visible = job.deleted and (job.deleted.kept or job.deleted.dropped)
-    return (
-        (HIDDEN_AGAIN,)
-        if had_visible or (job.saved and not all(item.hides for item in job.saved.faces))
-        else ()
-    )
+    return (HIDDEN_AGAIN,) if _once_visible(job, state) else ()
 
 
 def _is_for_photograph(

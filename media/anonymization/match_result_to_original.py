@@ -7,6 +7,7 @@ photographs that differ only inside those faces cannot be told apart.
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Final
 
 import cv2
@@ -47,6 +48,12 @@ SAME_DETAIL: Final = 0.75
 SHADING_SIDE: Final = 6
 SAME_SHADING: Final = 2
 """It also does if copies of `SHADING_SIDE` pixels differ by a constant, give or take this many levels."""
+PART_SIDE_MIN: Final = 12
+"""Halves and quarters of a hidden area are compared too, if they have this many pixels a side."""
+SAME_PART: Final = 0.9
+"""How well the details of such a part must agree, from 0 to 1. A small part is more easily alike by chance."""
+PART_DETAIL_MIN: Final = 1.5
+"""A part whose details vary by fewer levels is plain, and would look the same under a cover."""
 
 
 def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
@@ -75,13 +82,16 @@ def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
 
 
 def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
-    """Return whether an edited result, for which `is_result_of` holds, shows any area again that `entry` hides.
+    """Return whether an edited result, for which `is_result_of` holds, shows again what `entry` hides, or part of it.
 
     Patterns are compared and not colours, so that a face is also recognised after an export with other tones.
     """
     written = read_bare(result)
     original = converted(read_bare(photograph), written.size, written.format, None)
-    return any(_is_same_area(original, written, box) for box in entry.hidden)
+    return any(
+        _is_same_area(original, written, box) or _has_same_part(original, written, box)
+        for box in entry.hidden
+    )
 
 
 def _is_same_area(original: BareImage, written: BareImage, box: Box) -> bool:
@@ -89,11 +99,36 @@ def _is_same_area(original: BareImage, written: BareImage, box: Box) -> bool:
 
     Strong compression destroys the fine pattern of a face with little contrast, but not its shading.
     """
-    first, second = (_grey(image, box, DETAIL_SIDE) for image in (original, written))
-    first, second = (grey - cv2.GaussianBlur(grey, (0, 0), 1.5) for grey in (first, second))
+    first, second = (_details(image, box, DETAIL_SIDE) for image in (original, written))
     if (first * second).sum() > SAME_DETAIL * np.linalg.norm(first) * np.linalg.norm(second):
         return True
     return bool((_grey(original, box, SHADING_SIDE) - _grey(written, box, SHADING_SIDE)).std() < SAME_SHADING)
+
+
+def _has_same_part(original: BareImage, written: BareImage, box: Box) -> bool:
+    """Return whether a half or a quarter of the middle of `box` has the same fine pattern in both images.
+
+    The pattern must also be about as strong, because a blur keeps a faint copy of a sharp edge.
+    """
+    first, second = (_details(image, box, 2 * DETAIL_SIDE) for image in (original, written))
+    for part in product(*map(_spans, first.shape)):
+        one, two = first[part], second[part]
+        is_same = 2 * (one * two).sum() > SAME_PART * (one * one + two * two).sum()
+        if is_same and min(one.shape) >= PART_SIDE_MIN and one.std() >= PART_DETAIL_MIN:
+            return True
+    return False
+
+
+def _spans(length: int) -> list[slice]:
+    """Return the whole of a side, and its first, middle and last half."""
+    half = length // 2
+    return [slice(length), *(slice(start, start + half) for start in (0, half // 2, length - half))]
+
+
+def _details(image: BareImage, box: Box, side_max: int) -> Array:
+    """Return the fine pattern of the middle of `box`, without its shading."""
+    grey = _grey(image, box, side_max)
+    return np.asarray(grey - cv2.GaussianBlur(grey, (0, 0), 1.5))
 
 
 def _grey(image: BareImage, box: Box, side_max: int) -> Array:

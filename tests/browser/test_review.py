@@ -168,6 +168,11 @@ async def test_late_boxes_all_faces_at_once_ages_and_other_files(tmp_path):
         assert [len(entry(tmp_path, "a.png")[key]) for key in ("boxes", "kept")] == [1, 3]
         await press(page, "z", "ArrowDown", "Delete", "Backspace")
         assert len(entry(tmp_path, "a.png")["filled"]) == 3
+        for key in ("m", "f"):
+            await page.locator("#sex").focus()
+            await press(page, key)
+            assert [len(entry(tmp_path, "a.png")[kind]) for kind in ("filled", "replaced")] == [3, 0]
+            await expect(page.locator("#sex")).not_to_be_focused()
         await page.locator("#age").select_option("child")
         await page.locator("#sex").select_option("male")
         await press(page, "r", "ArrowRight")

@@ -145,3 +145,64 @@ def test_files_for_the_web_are_continued_and_corrected_in_either_size(anonymize)
     for decided, boxes in ((KEEP | COVER_TAG, [[20, 40, 50, 48]]), (printed, [])):
         (image,) = anonymize("--json", *web, name="a.jpg", decided=decided)["images"]
         assert (len(image["kept"]), image["kept"][0][2] < 35, image["boxes"]) == (1, True, boxes)
+
+
+@pytest.mark.parametrize("visible, is_deleted", [(KEEP, True), (DROP, True), (KEEP, False)])
+def test_an_older_file_names_a_face_that_was_hidden_again_and_no_longer_checks(
+    anonymize, visible, is_deleted
+):
+    older = visible | {"checked": True}
+    anonymize(decided=older)
+    if is_deleted:
+        RESULT.unlink()
+        anonymize(source="more")
+        anonymize(user="second")
+    for _ in range(2):
+        anonymize(decided={"checked": True})
+    assert not shows(RESULT, FACES[0], PHOTO)
+    (image,) = anonymize("--json", decided=older)["images"]
+    assert (image["checked"], "A decisions file removed" in image["warnings"][0]) == (False, True)
+
+
+def test_a_result_that_is_made_again_with_its_own_file_stays_checked(anonymize):
+    for _ in range(2):
+        (image,) = anonymize("--json", decided=KEEP | {"checked": True})["images"]
+        assert (image["checked"], image["warnings"]) == (True, [])
+        RESULT.unlink()
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_covers_reach_a_result_in_another_format(anonymize, is_deleted):
+    anonymize(decided=COVER_TAG | KEEP)
+    if is_deleted:
+        RESULT.unlink()
+    web = ("--format", "jpeg", "--max-size", "70")
+    assert "another suffix" in anonymize(*web, user="second")
+    (image,) = anonymize("--json", *web)["images"]
+    assert (image["boxes"], image["kept"], len(image["faces"])) == ([[20, 40, 50, 48]], [], 2)
+
+
+def test_two_photographs_with_one_stem_share_no_covers(anonymize):
+    anonymize(decided=COVER_TAG)
+    Path("photos/a.jpg").write_bytes(file_of(photograph(1), "JPEG", quality=95))
+    assert {image["result"]: image["boxes"] for image in anonymize("--json")["images"]} == {
+        "public/a.png": [TAG],
+        "public/a.jpg": [],
+    }
+
+
+@pytest.mark.parametrize("cover", ["fill", "blur", "mosaic"])
+def test_part_of_a_hidden_area_is_an_error_but_a_new_encoding_is_not(anonymize, cover):
+    image = np.full((160, 240, 3), 90, np.uint8)
+    image[40:120, 40:120] = np.random.default_rng(0).integers(0, 256, (20, 20, 1)).repeat(4, 0).repeat(4, 1)
+    Path("photos/c.jpg").write_bytes(file_of(image, "JPEG", quality=95))
+    anonymize(name="c.jpg", decided={"boxes": [{"box": [40, 40, 200, 120], "action": cover}]})
+    result = Path("public/c.jpg")
+    covered = np.array(opened(result.read_bytes()))
+    result.write_bytes(file_of(covered, "JPEG", quality=60))
+    assert "warning: public/c.jpg was changed" in anonymize()
+    for part in (np.s_[40:80, 40:200], np.s_[80:120, 40:120]):
+        edited = covered.copy()
+        edited[part] = image[part]
+        result.write_bytes(file_of(edited, "JPEG", quality=85))
+        assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)

@@ -320,7 +320,11 @@ document.addEventListener("keydown", (event) => {
   const key = event.key.toLowerCase();
   const isShortcut = event.altKey || ((event.ctrlKey || event.metaKey) && key !== "z");
   if (isShortcut || byId("help").open || (["enter", " "].includes(key) && event.target.closest("button") && !viewer.draft)) return;
-  if (event.target.closest("select")) return;
+  if (event.target.closest("select")) {
+    if (!/^[a-z]$/.test(key)) return;
+    event.preventDefault(); // the list would take F for "female", and so paint a face
+    event.target.blur();
+  }
   const arrow = ARROWS[event.key];
   if (arrow && viewer.draft) viewer.nudgeDraft(...arrow, event.shiftKey);
   else if (arrow && event.shiftKey) viewer.pan(arrow[0] * 0.4, arrow[1] * 0.4);

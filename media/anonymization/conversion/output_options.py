@@ -62,10 +62,9 @@ class OutputOptions:
         if self.file_format is None:
             return image
         (wanted, suffix), name = FORMATS[self.file_format], image.output_name
-        stem, given = splitext(name)
-        if given.lower() in wanted.suffixes:
+        if splitext(name)[1].lower() in wanted.suffixes:
             return image
-        return replace(image, inside=(stem if given.lower() in IMAGE_SUFFIXES else name) + suffix)
+        return replace(image, inside=without_suffix(name) + suffix)
 
     def applied(self, image: BareImage) -> BareImage:
         """Return a photograph at the size, and for the format and quality, that its result will have."""
@@ -75,6 +74,12 @@ class OutputOptions:
         return converted(
             image, size, FORMATS[self.file_format][0] if self.file_format else image.format, self.quality
         )
+
+
+def without_suffix(name: str) -> str:
+    """Return the part of a result's name that is the same in every format."""
+    stem, suffix = splitext(name)
+    return stem if suffix.lower() in IMAGE_SUFFIXES else name
 
 
 def converted(image: BareImage, size: Size, file_format: Format, quality: int | None) -> BareImage:

@@ -12,6 +12,7 @@ from dataclasses import replace
 from ..alignment import Box
 from ..anonymization_json import ResultEntry
 from ..conversion.output_options import Size, scaled_box
+from ..replacement import Action
 from .apply_decisions import Area, AreaKind, decided_areas, matching_areas
 from .decisions import Decision, PhotographDecisions
 
@@ -43,6 +44,22 @@ def with_earlier_covers(
     for at in matching_areas(hidden, result).values():
         if result[at].kind is AreaKind.SUGGESTION and result[at].decision is None:
             result[at] = replace(result[at], decision=Decision(box=result[at].face.box, action=cover))
+    return result
+
+
+def with_defaults_recorded(areas: Sequence[Area], decided: Sequence[Box], cover: str) -> list[Area]:
+    """Give a decision to each face that is hidden by default, but had one before. `decided` are their boxes.
+
+    The record then shows that a face which was once kept or dropped is hidden again, and `removed_covers`
+    names it if an older file uncovers it.
+    """
+    result = list(areas)
+    for at in matching_areas(decided, areas).values():
+        area = areas[at]
+        if area.decision is None and area.default and area.is_hidden:
+            would_paint_doubt = area.default is Action.REPLACE and area.face.is_doubtful
+            action = cover if would_paint_doubt else area.default.value
+            result[at] = replace(area, decision=Decision(box=area.face.box, action=action))
     return result
 
 
