@@ -7,6 +7,7 @@ photographs that differ only inside those faces cannot be told apart.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import product
 from typing import Final
 
@@ -21,6 +22,7 @@ from ..pixels.limits import ImageRejected
 from .alignment import Array, Box, clipped, within
 from .anonymization_json import ResultEntry
 from .conversion.output_options import converted
+from .face_covers import OVAL_SIZE, Cover, CoverArea
 from .strip_metadata import QUALITY, BareImage, read_bare
 
 FACE_MARGIN: Final = 0.15
@@ -89,7 +91,11 @@ def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     written = read_bare(result)
     original = converted(read_bare(photograph), written.size, written.format, None)
     return any(
-        _is_same_area(original, written, box) or _has_same_part(original, written, box)
+        _has_same_part(original, written, box)
+        or (
+            _is_same_area(original, written, box)
+            and not _is_cover(original, written, box, is_rectangle=box in entry.boxes)
+        )
         for box in entry.hidden
     )
 
@@ -103,6 +109,33 @@ def _is_same_area(original: BareImage, written: BareImage, box: Box) -> bool:
     if (first * second).sum() > SAME_DETAIL * np.linalg.norm(first) * np.linalg.norm(second):
         return True
     return bool((_grey(original, box, SHADING_SIDE) - _grey(written, box, SHADING_SIDE)).std() < SAME_SHADING)
+
+
+def _is_cover(original: BareImage, written: BareImage, box: Box, *, is_rectangle: bool) -> bool:
+    """Return whether `box` is nearer to some cover than to the original. Over a plain area, the two look alike."""
+    left, top, right, bottom = box
+    margin = max(right - left, bottom - top) // 4 + 4
+    around = clipped((left - margin, top - margin, right + margin, bottom + margin), original.rgb)
+    left, top, right, bottom = inner = (
+        left - around[0],
+        top - around[1],
+        right - around[0],
+        bottom - around[1],
+    )
+    inset = 0 if is_rectangle else (1 - 1 / OVAL_SIZE) / 2
+    across, down = round(inset * (right - left)), round(inset * (bottom - top))
+    target = left + across, top + down, right - across, bottom - down
+    shown = _grey(written, box, DETAIL_SIDE)
+    distance = (shown - _grey(original, box, DETAIL_SIDE)).std()
+    for cover in Cover:
+        part = within(original.rgb, around).copy()
+        kept = np.full(part.shape[:2], 255, np.uint8)
+        area = CoverArea.of(part, target, cover, is_oval=not is_rectangle)
+        area.erase(part, kept)
+        area.draw(part, kept)
+        if (shown - _grey(replace(original, rgb=part), inner, DETAIL_SIDE)).std() < distance:
+            return True
+    return False
 
 
 def _has_same_part(original: BareImage, written: BareImage, box: Box) -> bool:

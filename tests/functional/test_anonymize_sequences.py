@@ -195,8 +195,10 @@ def test_two_photographs_with_one_stem_share_no_covers(anonymize):
 def test_part_of_a_hidden_area_is_an_error_but_a_new_encoding_is_not(anonymize, cover):
     image = np.full((160, 240, 3), 90, np.uint8)
     image[40:120, 40:120] = np.random.default_rng(0).integers(0, 256, (20, 20, 1)).repeat(4, 0).repeat(4, 1)
+    image[136:148, 154:206:4] = 96  # so faint that its cover has the same shading
     Path("photos/c.jpg").write_bytes(file_of(image, "JPEG", quality=95))
-    anonymize(name="c.jpg", decided={"boxes": [{"box": [40, 40, 200, 120], "action": cover}]})
+    boxes = [{"box": box, "action": cover} for box in ([40, 40, 200, 120], [150, 132, 210, 152])]
+    anonymize(name="c.jpg", decided={"boxes": boxes})
     result = Path("public/c.jpg")
     covered = np.array(opened(result.read_bytes()))
     result.write_bytes(file_of(covered, "JPEG", quality=60))
