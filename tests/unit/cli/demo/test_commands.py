@@ -68,14 +68,14 @@ def test_the_outcome_has_the_documented_fields_in_order() -> None:
     } == set(EXIT_CODES)
 
 
-def test_without_the_producer_nothing_is_started(
+def test_without_its_extra_nothing_is_started(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(demo_module, "find_spec", lambda name: None if name == "torch" else find_spec(name))
+    monkeypatch.setattr(demo_module, "find_spec", lambda name: None if name == "sklearn" else find_spec(name))
     assert run(["demo"]) == 5
     out, err = capsys.readouterr()
     assert out == ""
-    assert "install the extra 'producer' with: " in err
+    assert "install the extra 'generate'" in err
     assert err.count("\n") == 1
 
 
