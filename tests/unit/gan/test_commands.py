@@ -237,7 +237,7 @@ def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> 
         ("cluster", ["--images", "empty", "--out", "out"]),
         ("produce", ["--out", "batch"]),
         ("produce", ["--out", "batch", "--no-submit", "--model-statement", "abc"]),
-        ("produce", ["--out", "batch", "--no-submit", "--count", "3", "--store", "store"]),
+        ("produce", ["--out", "batch", "--no-submit", "--count", "3", "--clusters", "4", "--store", "store"]),
     ],
 )
 def test_bad_input_ends_in_one_line_and_exit_code_3(
@@ -251,7 +251,9 @@ def test_bad_input_ends_in_one_line_and_exit_code_3(
     monkeypatch.chdir(tmp_path)
     assert run([command, *arguments]) == 3
     said = capsys.readouterr().err
-    lines = [line for line in said.splitlines() if not line.startswith("no --reference is given")]
+    lines = [
+        line for line in said.splitlines() if not line.startswith(("no --reference", "the generator celeba"))
+    ]
     assert len(lines) == 1
     assert lines[0].startswith("error: ")
     assert not (tmp_path / "batch").exists()
