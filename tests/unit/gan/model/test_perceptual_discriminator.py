@@ -76,7 +76,7 @@ def test_training_changes_heads_and_generator_and_leaves_the_features(cpu: Devic
 
 @pytest.mark.parametrize("loss", [TINY.loss, LossConfig(kind=LossKind.RPGAN)])
 def test_it_cannot_generate_and_needs_its_own_loss(loss: LossConfig) -> None:
-    with pytest.raises(ConfigError, match="family must be dcgan or residual"):
+    with pytest.raises(ConfigError, match="family must be dcgan, residual or portrait"):
         replace(TINY.generator, family=Family.PERCEPTUAL)
     with pytest.raises(ConfigError, match="a perceptual discriminator needs loss"):
         replace(SMALL, loss=loss)
