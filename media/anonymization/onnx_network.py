@@ -71,9 +71,8 @@ class OnnxNetwork:
         if _CUDA not in runtime.get_available_providers():
             raise ValueError("this build has no CUDA support")
         with redirect_stdout(sys.stderr):  # it prints its failures to standard output
-            getattr(
-                runtime, "preload_dlls", lambda: None
-            )()  # from 1.21 on, finds the CUDA that pip installed
+            # From version 1.21 on, this finds the CUDA libraries that came as Python packages.
+            getattr(runtime, "preload_dlls", lambda: None)()
             session = self._load([(_CUDA, dict(settings)), _CPU])
         if _CUDA not in session.get_providers():
             raise ValueError("it could not load the CUDA libraries")
