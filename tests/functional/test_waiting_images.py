@@ -12,6 +12,7 @@ from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
 from facechain.node.api.handlers import read_handlers
 from facechain.node.client import AsyncMarkingClient, MarkingClient, NodeClient, RefusedError
+from facechain.node.client.marking.queue_move_after_key_rotation import KeyLineage
 from facechain.node.client.submitting import delivery, key_rotation_lookup
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.backups.non_store_files import save_files
@@ -130,6 +131,31 @@ def test_a_successor_registers_what_its_predecessors_left_once(keeper, connect, 
     assert ask(keeper, lambda api: key_rotation_lookup._rotation_from_roles(api, height)) == [
         (NEXT.public, LAST.public)
     ]
+
+
+def test_a_key_learns_its_predecessors_and_remembers_them(keeper, connect, capsys, tmp_path):
+    async def learn(api):
+        lineage = KeyLineage(tmp_path, api, LAST.public)
+        assert await lineage.learn() == (LAST.public,)
+        for old, new in (("sam", "next"), ("next", "last")):
+            await asyncio.to_thread(output, capsys, "key", "rotate", new, "--key", old)
+        return await lineage.learn()
+
+    keys = ask(keeper, learn)
+    assert keys == (LAST.public, NEXT.public, SUBMITTER.public)
+    assert asyncio.run(KeyLineage(tmp_path, None, LAST.public).learn()) == keys
+
+
+def test_an_erasure_of_a_waiting_image_is_sent_by_the_successor(keeper, connect, silent, capsys):
+    with connect(silent) as old:
+        erased, kept = (mark(old, seed, publish=True) for seed in (1, 2))
+    assert output(capsys, "erase", erased.handle, "--key", "sam", "--api", silent)["waiting"] == 1
+    output(capsys, "key", "rotate", "next", "--key", "sam")
+    with connect(key=NEXT) as new:
+        new.flush(wait=1)
+        keeper.seal(6)
+        new.flush(wait=6)
+    assert [file_state(keeper, item) for item in (erased, kept)] == ["erased", "published"]
 
 
 def test_resume_signs_only_with_a_batchs_own_key_or_its_successor(keeper, connect, silent, capsys, tmp_path):

@@ -1,4 +1,4 @@
-"""Change one module of consensus/ in every way that mutmut knows, and see whether its tests notice.
+"""Change one module in every way that mutmut knows, and see whether its tests notice.
 
     .venv/bin/python tests/mutation/mutate.py consensus/proof_of_work.py
 
@@ -35,6 +35,9 @@ PACKAGES: Final = ("cli", "consensus", "gan", "media", "node")
 DETECTED: Final = frozenset({"killed", "timeout"})
 
 UNIT: Final = "tests/unit/consensus"
+MARKING: Final = "tests/unit/node/client/marking"
+REVIEW: Final = "tests/unit/media/anonymization/review"
+PRIVACY: Final = "tests/unit/gan/training/dp"
 EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     "consensus/proof_of_work.py": (f"{UNIT}/test_retarget.py",),
     "consensus/state_transition.py": (f"{UNIT}/test_validation.py",),
@@ -43,8 +46,26 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
         f"{UNIT}/audit/test_proofs_layers.py",
         f"{UNIT}/audit/test_proofs_links.py",
     ),
+    "node/client/marking/queue.py": (
+        f"{MARKING}/test_queue.py",
+        f"{MARKING}/test_queue_move_after_key_rotation.py",
+        f"{MARKING}/test_marking.py",
+    ),
+    "node/client/marking/queue_move_after_key_rotation.py": (
+        f"{MARKING}/test_queue_move_after_key_rotation.py",
+        "tests/functional/test_waiting_images.py::test_a_key_learns_its_predecessors_and_remembers_them",
+    ),
+    "media/anonymization/review/decisions.py": (f"{REVIEW}/test_decisions.py",),
+    "media/anonymization/review/apply_decisions.py": (f"{REVIEW}/test_apply_decisions.py",),
+    "media/anonymization/review/redraw.py": (
+        f"{REVIEW}/test_redraw.py",
+        "tests/unit/media/anonymization/test_corrections.py",
+    ),
+    "gan/training/dp/accounting.py": (f"{PRIVACY}/test_accounting.py",),
+    "gan/training/dp/group_privacy.py": (f"{PRIVACY}/test_group_privacy.py",),
+    "gan/training/dp/person_guarantee.py": (f"{PRIVACY}/test_person_guarantee.py",),
 }
-"""Tests of a module beside `tests/unit/consensus/test_MODULE*.py`."""
+"""Tests of a module beside `tests/unit/consensus/test_MODULE*.py`. A module outside consensus/ meets only these."""
 
 SLOW: Final = ("large_tree", "any_bit_of_any_byte", "(logarithmic and 10000)", "upper_nodes")
 """Which tests, in the words of `pytest -k`, take seconds and find nothing that faster ones do not."""

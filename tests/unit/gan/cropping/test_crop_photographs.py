@@ -14,7 +14,7 @@ from facechain.gan.cropping.crop_photographs import crop_photographs
 from facechain.gan.cropping.face_crops import ZOOM, CropOptions, crop_faces
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.errors import DatasetError
-from facechain.media.anonymization.detection import FaceSearch, yunet
+from facechain.media.anonymization.detection import FaceSearch, Findings, yunet
 from facechain.media.errors import TargetExistsError
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
@@ -106,6 +106,18 @@ def test_a_doubtful_face_is_dropped():
     assert crop_faces(photograph(1, (60, 45, 36)), doubting, CropOptions(min_face=0)).dropped == (
         "uncertain",
     )
+
+
+@pytest.mark.parametrize("height, is_group", [(40, True), (20, False)])
+def test_a_doubtful_second_face_makes_a_group_unless_it_is_much_smaller(height, is_group):
+    class DoubtsTheSecond(FaceSearch):
+        def search(self, image):
+            first, second = sorted(super().search(image).faces, key=lambda face: face.box)
+            return Findings(faces=(first,), suggestions=(second,))
+
+    image = photograph(1, (20, 45, 60), (110, 45, height))
+    found = crop_faces(image, DoubtsTheSecond(drawn_faces, name="doubting"), OPTIONS)
+    assert (len(found.crops), found.is_group) == (1, is_group)
 
 
 def test_names_are_carried_over_only_from_photographs_of_one_face(photos, out, crop):

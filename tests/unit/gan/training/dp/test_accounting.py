@@ -1,0 +1,71 @@
+"""The limits of a private run, and the searches for its noise and its length, never err towards less privacy."""
+
+import math
+
+import pytest
+from scipy.stats import norm
+
+from facechain.gan.errors import PrivacyError
+from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
+from facechain.gan.training.dp import accounting
+from facechain.gan.training.dp.accounting import Mechanism, spending
+
+MECHANISM = Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-3)
+
+
+def test_a_step_samples_at_most_half_of_the_records():
+    assert accounting.sample_rate(batch=8, records=16) == 0.5
+    with pytest.raises(PrivacyError, match="15 of the 16 that a batch of 8 needs"):
+        accounting.sample_rate(batch=8, records=15)
+
+
+def test_delta_must_be_below_the_share_of_one_record():
+    accounting.check_delta(1 / 128, records=127)
+    with pytest.raises(PrivacyError, match="below 1/128"):
+        accounting.check_delta(1 / 128, records=128)
+
+
+@pytest.mark.parametrize("paid, at_most, expected", [(0, 4, 0), (1, 4, 1), (3, 4, 3), (2, 8, 2), (4, 4, 4)])
+def test_a_budget_pays_for_exactly_the_steps_that_cost_no_more(paid, at_most, expected):
+    assert (
+        accounting.steps_within(MECHANISM, epsilon=spending(MECHANISM, paid).prv, at_most=at_most) == expected
+    )
+
+
+def test_the_noise_of_a_run_meets_its_budget_and_one_percent_less_does_not():
+    config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=0.5, delta=1e-3)
+    noise = accounting.least_noise(config, rate=0.1, steps=10)
+    enough, less = (
+        spending(Mechanism(noise_multiplier=noise * share, sample_rate=0.1, delta=1e-3), 10).prv
+        for share in (1, 0.99)
+    )
+    assert enough <= 0.5 < less
+
+
+def gaussian_delta(epsilon, noise):
+    """Balle and Wang 2018, theorem 8."""
+    return norm.cdf(0.5 / noise - epsilon * noise) - math.exp(epsilon) * norm.cdf(
+        -0.5 / noise - epsilon * noise
+    )
+
+
+@pytest.mark.parametrize("value", [0.5, 3.0])
+def test_the_noise_and_the_epsilon_of_a_single_release_are_rounded_up_to_four_decimals(value):
+    noise = accounting.single_release_noise(epsilon=value, delta=1e-5)
+    assert gaussian_delta(value, noise) <= 1e-5 < gaussian_delta(value, noise - 1e-4)
+    epsilon = accounting.single_release_epsilon(noise_multiplier=value, delta=1e-5)
+    assert gaussian_delta(epsilon, value) <= 1e-5 < gaussian_delta(epsilon - 1e-4, value)
+
+
+def test_a_single_release_costs_nothing_only_if_delta_covers_it():
+    free = gaussian_delta(0, 100)
+    assert accounting.single_release_epsilon(noise_multiplier=100, delta=1.01 * free) == 0
+    assert accounting.single_release_epsilon(noise_multiplier=100, delta=0.99 * free) > 0
+
+
+def test_a_budget_that_no_noise_meets_is_refused():
+    config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=1e-4, delta=1e-9)
+    with pytest.raises(PrivacyError, match="no noise level meets the privacy budget"):
+        accounting.least_noise(config, rate=0.1, steps=10)
+    with pytest.raises(PrivacyError, match="above the limit of 1000"):
+        accounting.single_release_noise(epsilon=1e-4, delta=1e-9)
