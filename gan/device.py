@@ -68,7 +68,9 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
         DeviceError: `cuda` names a GPU that cannot compute.
     """
     if name not in CHOICES:
-        raise ConfigError(f"unknown device {name}", hint=f"choose one of {', '.join(CHOICES)}")
+        raise ConfigError(f"unknown device {name}", hint=f"choose one of {', '.join(CHOICES)}").with_values(
+            expected=", ".join(CHOICES), got=name
+        )
     where = CPU
     if name == "cuda":
         where = select_gpu(number)

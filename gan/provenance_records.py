@@ -87,7 +87,9 @@ class StageRecord:
         try:
             inputs, details = value["inputs"], value["details"]
             if not isinstance(inputs, list) or not isinstance(details, list):
-                raise StageError("the inputs and details of a stage record must be lists")
+                raise StageError("the inputs and details of a stage record must be lists").with_values(
+                    expected="lists of inputs and details", got=str(value)
+                )
             return cls(
                 label=str(value["label"]),
                 stage_type=StageType[str(value["stage_type"]).upper()],
@@ -97,7 +99,9 @@ class StageRecord:
                 details=tuple((str(key), str(text)) for key, text in details),
             )
         except (KeyError, ValueError, TypeError) as error:
-            raise StageError(f"a stage record cannot be read ({type(error).__name__}: {error})") from error
+            raise StageError(f"a stage record cannot be read ({type(error).__name__}: {error})").with_values(
+                got=f"{type(error).__name__}: {error}"
+            ) from error
 
 
 def make_record(
@@ -183,12 +187,18 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
     try:
         loaded: object = json.loads(read_bounded(path, DOCUMENT_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise StageError(f"the stage file {path} is not JSON: {error}") from error
+        raise StageError(f"the stage file {path} is not JSON: {error}").with_values(
+            got=f"{path}: {error}"
+        ) from error
     if not isinstance(loaded, dict) or loaded.get("format") != FORMAT:
-        raise StageError(f"the stage file {path} does not have the format {FORMAT}")
+        raise StageError(f"the stage file {path} does not have the format {FORMAT}").with_values(
+            expected=FORMAT, got=str(path)
+        )
     items = loaded.get("stages")
     if not isinstance(items, list):
-        raise StageError(f"the stage file {path} has no list of stages")
+        raise StageError(f"the stage file {path} has no list of stages").with_values(
+            expected="a list of stages", got=type(items).__name__
+        )
     return extend([StageRecord.from_json(item) for item in items])
 
 
@@ -211,4 +221,6 @@ def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
 
 def _check(holds: bool, what: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
-        raise StageError(f"a stage record is invalid ({what}): {got:.300}", hint="see docs/batch-folder.md")
+        raise StageError(
+            f"a stage record is invalid ({what}): {got:.300}", hint="see docs/batch-folder.md"
+        ).with_values(expected="a value docs/batch-folder.md allows", got=got)

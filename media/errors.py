@@ -5,16 +5,14 @@ Their base class, `ExplainedError`, is also used by the package that trains gene
 
 from __future__ import annotations
 
-from ..consensus.base.exit_codes import ExitCode, ReportedError, format_error, truncate
+from ..consensus.base.exit_codes import GOT_CHARACTERS_MAX as GOT_CHARACTERS_MAX  # noqa: PLC0414 - a released name
+from ..consensus.base.exit_codes import ErrorWithValues, ExitCode, format_error, truncate
 
 USAGE = ExitCode.USAGE
 REFUSED = ExitCode.REFUSED
 
-GOT_CHARACTERS_MAX = 300
-"""Maximum length of `ExplainedError.got`, the offending value, which may quote an untrusted file."""
 
-
-class ExplainedError(ReportedError):
+class ExplainedError(ErrorWithValues):
     """Base class for errors that are shown to the user as a one-line message instead of a traceback.
 
     Args:
@@ -25,6 +23,8 @@ class ExplainedError(ReportedError):
     """
 
     exit_code = USAGE
+    expected: str
+    got: str
 
     def __init__(self, message: str, *, expected: str = "", got: str = "", hint: str = "") -> None:
         super().__init__(message)
@@ -34,6 +34,8 @@ class ExplainedError(ReportedError):
         self.hint = hint
 
     def __str__(self) -> str:
+        if self._is_sentence:
+            return self._format(self.message, self.hint)
         return format_error(self.message, self.expected or None, self.got or None, self.hint)
 
 

@@ -387,9 +387,13 @@ def _write_archive(content: bytes, file: Path) -> None:
     except ArchiveUnreadable as error:
         raise UsageError("archive").because(error) from error
     if any(is_archive_name(path) for path, _ in members):
-        raise UsageError("the archive contains another archive", advice="put the images directly into it")
+        raise UsageError(
+            "the archive contains another archive", advice="put the images directly into it"
+        ).with_values(expected="images", got="an archive in it")
     if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
-        raise UsageError(f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes", advice="split it")
+        raise UsageError(
+            f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes", advice="split it"
+        ).with_values(expected=f"at most {UNPACKED_BYTES_MAX} bytes unpacked", got="more")
     file.write_bytes(content)
 
 

@@ -1,6 +1,12 @@
 """The exit codes of all commands, and the base classes of the errors that end a command with one of them."""
 
+from __future__ import annotations
+
 from enum import IntEnum
+from typing import Final, Self
+
+GOT_CHARACTERS_MAX: Final = 300
+"""Maximum length of an error's `got`, the offending value, which may quote an untrusted file."""
 
 
 class ExitCode(IntEnum):
@@ -57,6 +63,38 @@ class CodedError(ReportedError):
 
     def diagnostics(self) -> str:
         return f"{self.code}: {self}"
+
+
+class ErrorWithValues(ReportedError):
+    """An error from which a program can read the value that was `expected` and the one that it `got`.
+
+    A message either names only the subject, and the values are printed after it, or it is a whole sentence,
+    and `with_values` records the values without printing them.
+    """
+
+    expected: object
+    got: object
+    _is_sentence = False
+
+    def with_values(self, *, expected: object = None, got: object = None) -> Self:
+        """Record the values behind a message that is a whole sentence, and return this error."""
+        if expected is not None:
+            self.expected = expected
+        if got is not None:
+            self.got = truncate(got, GOT_CHARACTERS_MAX) if isinstance(got, str) else got
+        self._is_sentence = True
+        return self
+
+    def with_values_of(self, cause: ErrorWithValues) -> Self:
+        """Copy the values of an error whose message this one repeats, and return this error."""
+        self.expected, self.got = (None if value == "" else value for value in (cause.expected, cause.got))
+        self._is_sentence = cause._is_sentence
+        return self
+
+    def _format(self, message: str, advice: str | None) -> str:
+        if self._is_sentence:
+            return format_error(message, None, None, advice)
+        return format_error(message, self.expected, self.got, advice)
 
 
 def format_error(message: str, expected: object, got: object, advice: str | None) -> str:

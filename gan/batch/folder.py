@@ -164,7 +164,9 @@ def write_batch(
         BatchFolderError: `path` exists already, or the batch is empty.
     """
     if not encoded.files:
-        raise BatchFolderError(f"cannot write an empty batch to {path}")
+        raise BatchFolderError(f"cannot write an empty batch to {path}").with_values(
+            expected="at least one image", got="none"
+        )
     with building_folder(path) as folder:
         write_image_files(folder, encoded)
         write_records(folder, encoded, labels=labels, facts=facts)

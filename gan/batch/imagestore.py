@@ -39,11 +39,11 @@ class ImageStore:
             raise MissingPackageError(
                 f"the package for the image store {url} is not installed ({error})",
                 hint=f"for S3, {install_hint('s3')}",
-            ) from error
+            ).with_values(expected="its package, such as s3fs for s3://", got=f"{url}: {error}") from error
         except ValueError as error:
             raise ImageStoreError(
                 f"cannot open the image store {url}: {error}", hint="name a folder or an fsspec URL"
-            ) from error
+            ).with_values(expected="a folder or a URL fsspec knows", got=f"{url}: {error}") from error
         self.url = url
         self._files: Any = filesystem
         self._root = str(root).rstrip("/")
@@ -55,7 +55,9 @@ class ImageStore:
     def path(self, name: bytes) -> str:
         """Return the path at which the image file with the SHA-256 `name` is stored."""
         if len(name) != HASH_BYTES:
-            raise ImageStoreError(f"an object name must have {HASH_BYTES} bytes, not {len(name)}")
+            raise ImageStoreError(
+                f"an object name must have {HASH_BYTES} bytes, not {len(name)}"
+            ).with_values(expected=f"{HASH_BYTES} bytes", got=str(len(name)))
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
@@ -81,14 +83,14 @@ class ImageStore:
         except Exception as error:  # each storage library has its own errors for credentials and connections
             raise ImageStoreError(
                 f"cannot reach the image store {self.url}: {error}", hint="check its address and credentials"
-            ) from error
+            ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:
         """Store bytes and return their SHA-256. Storing the same bytes again has no effect."""
         if len(data) > MAX_OBJECT_BYTES:
             raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
-            )
+            ).with_values(expected=f"{MAX_OBJECT_BYTES} bytes", got=str(len(data)))
         name = hashlib.sha256(data).digest()
         final = self.path(name)
         try:
@@ -101,7 +103,9 @@ class ImageStore:
             else:
                 self._put_file(final, data)
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot write to the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot write to the image store {self.url}: {error}").with_values(
+                got=f"{self.url}: {error}"
+            ) from error
         return name
 
     def _size(self, path: str) -> int | None:
@@ -137,12 +141,18 @@ class ImageStore:
         try:
             data: bytes = self._files.cat_file(path)
         except FileNotFoundError as error:
-            raise ImageStoreError(f"image {name.hex()} is not available in the store {self.url}") from error
+            raise ImageStoreError(f"image {name.hex()} is not available in the store {self.url}").with_values(
+                got=name.hex()
+            ) from error
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot read the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot read the image store {self.url}: {error}").with_values(
+                got=f"{self.url}: {error}"
+            ) from error
         actual = hashlib.sha256(data).digest()
         if actual != name:
-            raise ImageStoreError(f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}")
+            raise ImageStoreError(
+                f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}"
+            ).with_values(expected=name.hex(), got=actual.hex())
         return data
 
 

@@ -137,11 +137,12 @@ class _RenderingWorker:
     """The instance in this process, under the id of the `RayEngine` that it works for."""
 
     def __init__(self, work: RayWork) -> None:
-        if not work.generator.is_file() or file_digest(work.generator) != work.digest:
+        digest = file_digest(work.generator) if work.generator.is_file() else None
+        if digest != work.digest:
             raise CheckpointError(
                 f"a Ray worker has another generator, or none, at {work.generator}",
                 hint="copy the same file to every worker",
-            )
+            ).with_values(expected=work.digest.hex(), got="none" if digest is None else digest.hex())
         self._filter = work.make_filter() if work.make_filter is not None else None
         if work.reference_digest not in {None, getattr(self._filter, "reference_digest", None)}:
             raise FilterError(

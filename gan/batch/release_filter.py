@@ -305,7 +305,7 @@ def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -
     if not 0 < rate <= MAX_FALSE_MATCH_RATE:
         raise FilterError(
             f"the false-match rate must be above 0 and at most {MAX_FALSE_MATCH_RATE}, not {rate}"
-        )
+        ).with_values(expected=f"above 0, at most {MAX_FALSE_MATCH_RATE}", got=str(rate))
     for faces, role in ((training, "training"), (held_out, "held-out")):
         people = _count_people(faces)
         if people < MIN_IDENTITIES:
@@ -313,18 +313,18 @@ def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -
                 f"too few {role} identities to calibrate the release filter: {people} of the "
                 f"{MIN_IDENTITIES} needed",
                 hint="use faces of more people, or train with a larger --holdout-share",
-            )
+            ).with_values(expected=f"at least {MIN_IDENTITIES} people named in labels.csv", got=str(people))
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
         raise FilterError(
             f"{len(shared)} people are on both sides of the split into training and held-out faces"
-        )
+        ).with_values(expected="none", got=str(len(shared)))
     pairs = len(training) * len(held_out)
     if pairs * rate < 1:
         raise FilterError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
             hint=f"use more faces, or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}",
-        )
+        ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
 
 
 def _within_class_whitening(points: NDArray[np.float64], person: NDArray[np.int64]) -> NDArray[np.float64]:

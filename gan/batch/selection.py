@@ -77,13 +77,15 @@ def select_images(
         FilterError: so few images pass that the generator may have memorised its training set.
     """
     if count < 1:
-        raise FilterError(f"a batch needs at least 1 image, not {count}")
+        raise FilterError(f"a batch needs at least 1 image, not {count}").with_values(
+            expected="at least 1", got=str(count)
+        )
     with open_spool() if spool is None else nullcontext(spool) as images:
         found = _Collector(images, per_person=per_person, duplicate_rms=duplicate_rms)
         needed, block = _round_up(count, per_person), 0
         while len(images) < needed and found.candidates != available:
             if available is None and found.candidates > MAX_CANDIDATES_PER_IMAGE * needed + micro_batch:
-                raise found.too_few()
+                raise found.too_few(count)
             wanted = needed - len(images) - found.waiting
             if available is not None:
                 wanted = min(wanted, available - found.candidates)
@@ -95,7 +97,7 @@ def select_images(
                 found.add(rendered)
                 on_progress("generate" if available is None else "read", min(len(images), count), count)
         if not len(images):
-            raise found.too_few()
+            raise found.too_few(count)
         chosen = images.select(range(min(count, len(images))))
         return Selection(
             indices=tuple(found.indices[:count]),
@@ -143,17 +145,20 @@ class _Collector:
         self._images.append(images[kept])
         self.indices += (first + kept).tolist()
 
-    def too_few(self) -> FilterError:
+    def too_few(self, count: int) -> FilterError:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
+        expected = f"{count} of at most {self.candidates} candidates"
         if self.duplicates > self.rejected:
             return FilterError(
                 f"the generator repeats itself: {remain} without duplicates",
                 hint="check that its images depend on its input, or train it further",
-            )
+            ).with_values(expected=expected, got=str(len(self.indices)))
         hint = "the generator may have memorised its training set: do not release it"
         if self._per_person > 1:
             hint = f"one rejected image drops its person, so try a lower --per-person. Otherwise {hint}"
-        return FilterError(f"the release filter rejects too many faces: {remain}", hint=hint)
+        return FilterError(f"the release filter rejects too many faces: {remain}", hint=hint).with_values(
+            expected=expected, got=str(len(self.indices))
+        )
 
 
 def _round_up(number: int, step: int) -> int:

@@ -56,6 +56,9 @@ class ClusteringOptions(FeatureOptions):
             raise ConfigError(
                 f"k_min_cluster_size ({self.k_min_cluster_size}) and components ({self.components}) must be "
                 "at least 1"
+            ).with_values(
+                expected="k_min_cluster_size and components of at least 1",
+                got=f"{self.k_min_cluster_size} and {self.components}",
             )
 
     def check_count(self, images: int) -> None:
@@ -64,7 +67,7 @@ class ClusteringOptions(FeatureOptions):
             raise ConfigError(
                 f"there are more clusters than images ({self.clusters} for {images})",
                 hint="lower --clusters or generate more images",
-            )
+            ).with_values(expected=f"at most {images} clusters", got=str(self.clusters))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,6 +189,9 @@ def cluster_features(
         raise ConfigError(
             f"every cluster is withheld: none of the {count} has {options.k_min_cluster_size} faces",
             hint="lower --k-min-cluster-size or --clusters",
+        ).with_values(
+            expected=f"a cluster of at least {options.k_min_cluster_size} faces",
+            got=f"{len(rows)} faces in {count} clusters",
         )
     return Clustering(
         labels=labels,

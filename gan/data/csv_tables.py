@@ -81,7 +81,9 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
         DatasetError: the table is too large, or its text is malformed or in an unknown encoding.
     """
     if file.size_bytes > MAX_TABLE_BYTES:
-        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
+        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes").with_values(
+            expected=f"at most {MAX_TABLE_BYTES} bytes", got=str(file.size_bytes)
+        )
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
     form = _detect_dialect(sample, is_header)
@@ -172,7 +174,7 @@ def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
             if len(line) > MAX_LINE_CHARACTERS:
                 raise DatasetError(
                     f"{file.path} line {number} is too long; the limit is {MAX_LINE_CHARACTERS} characters"
-                )
+                ).with_values(expected=f"at most {MAX_LINE_CHARACTERS} characters")
             yield line
 
 
@@ -194,7 +196,7 @@ def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
         except csv.Error as error:
             raise DatasetError(
                 f"{file.path} line {reader.line_num} cannot be read as CSV: {error}"
-            ) from error
+            ).with_values(expected="CSV in UTF-8", got=str(error)) from error
 
 
 def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
@@ -216,4 +218,4 @@ def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
         f"{file.path} line {number} cannot be read as UTF-8: "
         f"{around.strip().decode('ascii', 'backslashreplace')}",
         hint=f"save it as '{form} UTF-8'",
-    )
+    ).with_values(expected=f"{form} in UTF-8", got=around.strip().decode("ascii", "backslashreplace"))

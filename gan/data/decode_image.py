@@ -87,15 +87,21 @@ def decode_image(name: str, data: bytes, resolution: int | None, *, cut: Cut | N
             with open_with_pillow(data) as image:
                 colour = _decode(name, image, resolution)
     except ImageUnreadable as error:
-        reason = "it is not an image" if error.code == "image-format" else error.message
+        is_other = error.code == "image-format"
+        reason = "it is not an image" if is_other else error.message
         raise DatasetError(
             f"{name} cannot be decoded: {reason}",
             hint="or save the file as JPEG"
             if error.code == "image-library"
             else "remove or repair this file",
+        ).with_values(
+            expected="" if is_other else error.expected,
+            got="nothing that is an image" if is_other else error.got,
         ) from error
     except (OSError, ValueError, SyntaxError) as error:
-        raise DatasetError(f"{name} cannot be decoded: {error}", hint="remove or repair this file") from error
+        raise DatasetError(
+            f"{name} cannot be decoded: {error}", hint="remove or repair this file"
+        ).with_values(got=str(error)) from error
     return (cut or fit)(colour, resolution)
 
 
@@ -117,7 +123,7 @@ def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
     if factor > 1 and resolution is None:
         raise DatasetError(
             f"{name} is too large: {image.width}x{image.height} is more than {MAX_SOURCE_PIXELS} pixels"
-        )
+        ).with_values(expected=f"at most {MAX_SOURCE_PIXELS} pixels", got=f"{image.width}x{image.height}")
     drafted = 1
     if factor > 1 and image.format in {"JPEG", "MPO"}:
         drafted = min(factor, SHRINKING[-1])
@@ -170,6 +176,9 @@ def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
             f"{name} is too large: decoding its {image.width}x{image.height} pixels takes {needed >> 20} "
             f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
             hint="save it smaller, or as a JPEG that is not progressive",
+        ).with_values(
+            expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
+            got=f"{image.width}x{image.height} pixels, which take {needed >> 20} MiB",
         )
 
 

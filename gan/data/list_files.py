@@ -61,7 +61,9 @@ class File:
             DatasetError: it is larger than `max_bytes`, or cannot be read.
         """
         if self.size_bytes > max_bytes:
-            raise DatasetError(f"{self.path} is too large; the limit is {max_bytes} bytes")
+            raise DatasetError(f"{self.path} is too large; the limit is {max_bytes} bytes").with_values(
+                expected=f"at most {max_bytes} bytes", got=str(self.size_bytes)
+            )
         with self.open() as file:
             return file.read(self.size_bytes + 1)
 
@@ -73,7 +75,9 @@ def list_files(root: Path, census: IngestStatistics) -> Iterator[File]:
         DatasetError: `root` is not a folder or zip archive, cannot be read, or exceeds a limit.
     """
     if not (root.is_dir() or zipfile.is_zipfile(root)):
-        raise DatasetError(f"{root} is not a data set", hint="name a folder or a zip archive")
+        raise DatasetError(f"{root} is not a data set", hint="name a folder or a zip archive").with_values(
+            expected="a folder or a zip archive", got=str(root)
+        )
     yield from map(_file, walk_container(root, on_open=partial(_count_skipped, census), error=_FileError))
 
 
@@ -136,4 +140,4 @@ def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
     except ArchiveUnreadable as error:
         raise DatasetError(
             f"cannot open {what}: {error.message}", hint="unpack it and name the folder"
-        ) from error
+        ).with_values(expected=error.expected, got=error.got) from error

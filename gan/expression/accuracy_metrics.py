@@ -60,7 +60,9 @@ def score(probabilities: Probabilities, labels: NDArray[np.int64], *, seed: int 
         DatasetError: nothing to compare, or an image has no label.
     """
     if len(labels) == 0 or int(labels.min()) < 0:
-        raise DatasetError("evaluation needs at least one image, and a label for each")
+        raise DatasetError("evaluation needs at least one image, and a label for each").with_values(
+            expected="labelled images", got=f"{len(labels)} images, some unlabelled"
+        )
     predicted = probabilities.argmax(1)
     confusion = confusion_matrix(labels, predicted)
     right = int(np.trace(confusion))

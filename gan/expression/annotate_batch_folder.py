@@ -43,4 +43,7 @@ def check_matches_manifest(folder: Path, faces: LabelledFaces) -> None:
         raise DatasetError(
             f"{folder} is not as it was produced: its {len(faces)} images are not the {len(expected)} of its "
             "manifest"
+        ).with_values(
+            expected=f"the {len(expected)} images of its manifest",
+            got=f"{len(faces)} images, not all the same",
         )

@@ -119,7 +119,9 @@ def open_faces(
         DatasetError: there are no images, an image or table cannot be read, or a class is unknown or missing.
     """
     if not path.exists():
-        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
+        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive").with_values(
+            expected="a folder or a zip archive", got=str(path)
+        )
     census = IngestStatistics()
     intake = ImageLoader(
         resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
@@ -217,7 +219,7 @@ def _labels_of(
             raise DatasetError(
                 f"FERPlus' votes are about other faces: there are {len(labels.votes)} votes for {len(rows)} "
                 "rows"
-            )
+            ).with_values(expected=f"as many rows as votes, {len(labels.votes)}", got=str(len(rows)))
         rows = dict(zip(rows, labels.votes, strict=True))
     others = [number for number in range(len(intake.paths)) if number not in rows]
     by_path = dict(zip(others, labels.find([intake.paths[number] for number in others]), strict=True))

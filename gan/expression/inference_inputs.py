@@ -42,7 +42,9 @@ def open_images(
     """
     parts = [_open_one(path, resolution, progress) for path in paths]
     if not parts:
-        raise DatasetError("no images named", hint="name at least one file or folder")
+        raise DatasetError("no images named", hint="name at least one file or folder").with_values(
+            expected="at least one path", got="none"
+        )
     digest = hashlib.sha256(b"".join(bytes.fromhex(part.digest) for part in parts)).hexdigest()
     return LabelledFaces(
         images=np.concatenate([part.images for part in parts]),
@@ -78,12 +80,18 @@ def batch_file_hashes(folder: Path) -> tuple[bytes, ...]:
     path = folder / MANIFEST_FILE
     try:
         if path.stat().st_size > MAX_MANIFEST_BYTES:
-            raise DatasetError(f"{path} is too large; the limit is {MAX_MANIFEST_BYTES} bytes")
+            raise DatasetError(f"{path} is too large; the limit is {MAX_MANIFEST_BYTES} bytes").with_values(
+                expected=f"{MAX_MANIFEST_BYTES} bytes", got="more"
+            )
         return tuple(bytes.fromhex(item["name"]) for item in json.loads(path.read_bytes())["objects"])
     except OSError as error:
-        raise DatasetError(f"cannot read the manifest {path}: {error.strerror}") from error
+        raise DatasetError(f"cannot read the manifest {path}: {error.strerror}").with_values(
+            got=f"{path}: {error.strerror}"
+        ) from error
     except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise DatasetError(f"{path} is not a valid manifest ({type(error).__name__}: {error})") from error
+        raise DatasetError(f"{path} is not a valid manifest ({type(error).__name__}: {error})").with_values(
+            got=f"{type(error).__name__}: {error}"
+        ) from error
 
 
 def _open_one(path: Path, resolution: int, progress: Callable[[int], object]) -> LabelledFaces:
@@ -100,7 +108,9 @@ def _open_one(path: Path, resolution: int, progress: Callable[[int], object]) ->
 
 def _open_file(path: Path, resolution: int) -> LabelledFaces:
     if path.stat().st_size > MAX_ENTRY_BYTES:
-        raise DatasetError(f"{path} is too large; the limit is {MAX_ENTRY_BYTES} bytes")
+        raise DatasetError(f"{path} is too large; the limit is {MAX_ENTRY_BYTES} bytes").with_values(
+            expected=f"{MAX_ENTRY_BYTES} bytes", got=str(path.stat().st_size)
+        )
     data = path.read_bytes()
     digest = hashlib.sha256(data)
     return LabelledFaces(

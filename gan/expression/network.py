@@ -86,10 +86,12 @@ class ExpressionClassifier(nn.Module):
             raise ConfigError(
                 f"cannot join classifiers for image sides of {self.config.resolution} and "
                 f"{other.config.resolution}"
-            )
+            ).with_values(expected=str(self.config.resolution), got=str(other.config.resolution))
         count = len(self.members) + len(other.members)
         if count > MAX_MEMBERS:
-            raise ConfigError(f"one classifier can have at most {MAX_MEMBERS} networks, not {count}")
+            raise ConfigError(
+                f"one classifier can have at most {MAX_MEMBERS} networks, not {count}"
+            ).with_values(expected=f"at most {MAX_MEMBERS}", got=str(count))
         self.partners.extend(other.members)
         other.partners = nn.ModuleList()
 

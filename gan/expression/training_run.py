@@ -94,6 +94,9 @@ class ExpressionRun:
                 raise DatasetError(
                     f"the data set has no images for {usage}, only {faces.usage_counts()}",
                     hint=f"add a labels.csv with the usages {TRAINING} and {SELECTION}",
+                ).with_values(
+                    expected=f"a labels.csv with usage {TRAINING} and {SELECTION}",
+                    got=str(faces.usage_counts()),
                 )
         self.trainer = ExpressionTrainer(config, self.training, device)
         if newest is None and parent is not None:
@@ -116,7 +119,9 @@ class ExpressionRun:
         else:
             expected, got = differences(read_document(self.folder / DATASET_FILE) or {}, facts)
             if expected:
-                raise ConfigError(f"the run was started on other data: it had {expected}, and now has {got}")
+                raise ConfigError(
+                    f"the run was started on other data: it had {expected}, and now has {got}"
+                ).with_values(expected=expected, got=got)
             self.trainer.restore(load_state(newest))
             rows = [r for r in read_stats(self.folder) if r["images_seen"] <= self.trainer.images_seen]
             self._write(STATS_FILE, "".join(json.dumps(row) + "\n" for row in rows).encode())

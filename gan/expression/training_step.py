@@ -52,9 +52,11 @@ class ExpressionTrainer:
         if len(faces) < config.batch:
             raise DatasetError(
                 f"the data set ({len(faces)} images) is smaller than a batch of {config.batch}"
-            )
+            ).with_values(expected=str(config.batch), got=str(len(faces)))
         if bool((faces.labels == UNLABELLED).any()):
-            raise DatasetError("the training set has images without a class")
+            raise DatasetError("the training set has images without a class").with_values(
+                expected="all labelled", got="some are not"
+            )
         self.config = config
         self.device = device
         self.step = 0
@@ -93,6 +95,9 @@ class ExpressionTrainer:
             raise CheckpointError(
                 f"cannot start from {parent.path}: it has {len(shapes)} network(s) of preset "
                 f"{parent.config.preset}, but the run needs one network of preset {self.config.preset}"
+            ).with_values(
+                expected=f"one network of the preset {self.config.preset}",
+                got=parent.config.preset if len(shapes) == 1 else f"{len(shapes)} joined networks",
             )
         for module in (self.network, self.average.module):
             module.load_state_dict(parent.module.state_dict())
@@ -155,7 +160,7 @@ class ExpressionTrainer:
             raise TrainingDivergedError(
                 f"training diverged at image {self.images_seen}: the loss is {values['loss']}",
                 hint="start again with a lower --learning-rate",
-            )
+            ).with_values(expected="a finite loss", got=str(values["loss"]))
         self._loss.zero_()
         self._right.zero_()
         self._counted = 0
@@ -200,6 +205,8 @@ class ExpressionTrainer:
             raise CheckpointError(
                 f"the training state belongs to another configuration ({differences(before, self.config)})",
                 hint="start a new run folder, or drop the options that changed",
+            ).with_values(
+                expected="the options that it was started with", got=differences(before, self.config)
             )
         limit = min(before.decay_start_images, self.config.decay_start_images)
         if images_seen > limit:
@@ -207,7 +214,7 @@ class ExpressionTrainer:
                 f"the run's end cannot change once the learning rate falls, which is after {limit} images; "
                 f"the run is at {images_seen}",
                 hint=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
-            )
+            ).with_values(expected=f"a state of at most {limit} images", got=f"{images_seen} images")
 
 
 def _derive(seed: int, purpose: str, counter: int) -> int:

@@ -129,6 +129,8 @@ class Renderer:
             raise ConfigError(
                 f"generator indices must ascend between 0 and {MAX_INDEX}, but go from {indices[0]} to "
                 f"{indices[-1]}"
+            ).with_values(
+                expected=f"ascending ones from 0 to {MAX_INDEX}", got=f"{indices[0]} to {indices[-1]}"
             )
         wanted = [
             (block, list(members))

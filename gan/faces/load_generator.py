@@ -97,13 +97,13 @@ def find_generator(source: str | Path) -> Path:
             raise CheckpointError(
                 f"the folder {path} has neither {SAFETENSORS_FILE} nor {ONNX_FILE}",
                 hint="name the generator's file, or the folder of a training run",
-            )
+            ).with_values(expected="a safetensors file", got=str(path))
         return exported if is_exported else trained
     if not path.is_file():
         raise CheckpointError(
             f"there is no generator {source}",
             hint=f"name a file, the folder of a training run, or one of {', '.join(BUILT_IN)}",
-        )
+        ).with_values(expected="a safetensors file", got=str(source))
     return path
 
 
@@ -143,7 +143,7 @@ def _is_onnx(path: Path) -> bool:
         raise CheckpointError(
             f"{path} is a pickle or a zip archive. facechain loads no pickles, because they can run any code",
             hint=f"export the generator as ONNX: {EXPORT_HINT}",
-        )
+        ).with_values(expected="a safetensors file", got=str(path))
     return path.suffix.lower() != ".safetensors"
 
 
@@ -176,7 +176,9 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
     data = target.read_bytes()
     if len(data) > MAX_EMBEDDED_BYTES:
         target.unlink()
-        raise CheckpointError(f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes")
+        raise CheckpointError(
+            f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes"
+        ).with_values(expected=f"at most {MAX_EMBEDDED_BYTES} bytes", got=str(len(data)))
     digest = hashlib.sha256(data).digest()
     write_stages(folder, [_stored_in_half(record, digest) for record in stages])
     return digest

@@ -125,9 +125,13 @@ def reproduces(
 def _registered_file(model: bytes, generator: str | Path | None) -> Path:
     path = find_built_in(model) if generator is None or generator in BUILT_IN else find_generator(generator)
     if path is None or file_digest(path) != model:
+        named = str(generator or "the built-in generator")
         raise OtherModelError(
-            f"{generator or 'the built-in generator'} is not the registered model",
+            f"{named} is not the registered model",
             hint=f"use the generator with SHA-256 {model.hex()}",
+        ).with_values(
+            expected=f"the registered model, SHA-256 {model.hex()}",
+            got=f"{named}, SHA-256 {file_digest(path).hex()}" if path else named,
         )
     return path
 

@@ -170,13 +170,16 @@ def _split(faces: FaceSet, loaded: AnyGenerator, options: EvaluationOptions) -> 
     if faces.resolution != side:
         raise DatasetError(
             f"the faces have another size than the generator's: {faces.resolution} pixels instead of {side}"
-        )
+        ).with_values(expected=f"{side}x{side}", got=str(faces.resolution))
     training, held_out = split_by_identity(faces.named_by(loaded.people), holdout_share=options.holdout_share)
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(
             f"too few faces to evaluate with: {options.count} generated, {len(held_out)} held-out and "
             f"{len(training)} training faces; at least {LEAST_IMAGES} of each are needed"
+        ).with_values(
+            expected=f"at least {LEAST_IMAGES} generated, held-out and training faces",
+            got=f"{options.count}, {len(held_out)} and {len(training)}",
         )
     return training, held_out
 
@@ -218,7 +221,9 @@ def _judge(
     state = load_state(path)
     config = from_json(str(state.get("config")))
     if config != loaded.config:
-        raise CheckpointError(f"the training state {path} belongs to another run than the generator")
+        raise CheckpointError(
+            f"the training state {path} belongs to another run than the generator"
+        ).with_values(expected=loaded.config.preset, got=str(path))
     discriminator = make_discriminator(config.discriminator)
     discriminator.load_state_dict(state_tensors(state, "discriminator"))
     discriminator.eval().to(device.torch_device)

@@ -33,7 +33,7 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
             raise ReportError(
                 f"the earlier evaluation has another {name}: {earlier.get(name)} instead of "
                 f"{found.facts[name]}"
-            )
+            ).with_values(expected=str(found.facts[name]), got=str(earlier.get(name)))
     own = {measure.name for measure in found.measures}
     stored = earlier.get("discriminator")
     try:
@@ -42,7 +42,7 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
             f"the earlier evaluation is damaged ({error!r})", hint="run facechain evaluate again"
-        ) from error
+        ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
 
@@ -55,5 +55,7 @@ def read_earlier(folder: Path) -> dict[str, Any]:
     """
     document = read_document(folder / REPORT_FILE)
     if document is None:
-        raise ReportError(f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing")
+        raise ReportError(
+            f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing"
+        ).with_values(expected=f"a folder with {REPORT_FILE}", got=str(folder))
     return document

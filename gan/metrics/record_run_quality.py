@@ -36,7 +36,7 @@ def assess_run(
     if count > least:
         raise DatasetError(
             f"too few faces to evaluate with: {count} are requested, but only {least} available"
-        )
+        ).with_values(expected=f"at most {least}", got=str(count))
     loaded, _ = open_any_generator(run.folder / run.result_file)
     renderer = open_renderer(loaded, run.trainer.device, seed=EVALUATION_SEED)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])

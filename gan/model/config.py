@@ -9,14 +9,14 @@ import dataclasses
 import hashlib
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
 from ..data.identities import PeopleRule
 from ..errors import ConfigError, check_range
-from .json_fields import parse_fields
+from .json_fields import assign_field, flat_fields, parse_fields
 from .portrait_code import DIMENSION, SIDE
 
 if TYPE_CHECKING:
@@ -100,13 +100,18 @@ class GeneratorConfig:
 
     def __post_init__(self) -> None:
         if self.family is Family.PERCEPTUAL:
-            raise ConfigError(f"generator.family must be dcgan, residual or portrait, not {self.family}")
+            raise ConfigError(
+                f"generator.family must be dcgan, residual or portrait, not {self.family}"
+            ).with_values(expected="dcgan or residual", got=str(self.family))
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if (self.family is Family.DCGAN) == (self.norm is Norm.NONE):
             raise ConfigError(
                 f"generator.norm={self.norm} does not fit the family {self.family}",
                 hint="use none for residual and portrait, and batch or group for dcgan",
+            ).with_values(
+                expected="none for the residual family, batch or group for dcgan",
+                got=f"{self.norm} for {self.family}",
             )
 
 
@@ -134,7 +139,9 @@ class DiscriminatorConfig:
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if self.attention and self.family is not Family.RESIDUAL:
-            raise ConfigError(f"attention in the discriminator needs the residual family, not {self.family}")
+            raise ConfigError(
+                f"attention in the discriminator needs the residual family, not {self.family}"
+            ).with_values(expected="the residual family", got=str(self.family))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,7 +169,9 @@ class LossConfig:
 
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:
-            raise ConfigError(f"loss.single_pass needs the loss {LossKind.RPGAN}, not {self.kind}")
+            raise ConfigError(
+                f"loss.single_pass needs the loss {LossKind.RPGAN}, not {self.kind}"
+            ).with_values(expected=f"the loss {LossKind.RPGAN}", got=str(self.kind))
 
     @property
     def penalised(self) -> bool:
@@ -186,11 +195,15 @@ class OptimizerConfig:
     def __post_init__(self) -> None:
         for name in ("beta1", "beta2", "beta2_end"):
             if not 0 <= (value := getattr(self, name)) < 1:
-                raise ConfigError(f"optimizer.{name} must be at least 0 and below 1, not {value}")
+                raise ConfigError(
+                    f"optimizer.{name} must be at least 0 and below 1, not {value}"
+                ).with_values(expected="0 <= x < 1", got=str(value))
         rates = dict.fromkeys(("learning_rate", "learning_rate_end"), LEARNING_RATE_MAX)
         for name, most in (*rates.items(), ("generator_share", 1)):
             if not 0 < (value := getattr(self, name)) <= most:
-                raise ConfigError(f"optimizer.{name} must be above 0 and at most {most}, not {value}")
+                raise ConfigError(
+                    f"optimizer.{name} must be above 0 and at most {most}, not {value}"
+                ).with_values(expected=f"0 < x <= {most}", got=str(value))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,16 +231,23 @@ class PrivacyConfig:
     def __post_init__(self) -> None:
         if not self.active:
             if self.epsilon:
-                raise ConfigError("a privacy budget needs privacy.unit to be image or identity")
+                raise ConfigError("a privacy budget needs privacy.unit to be image or identity").with_values(
+                    expected="image or identity for a budget", got="none"
+                )
             return
         for name, least, most in PRIVACY_RANGES:
             value = getattr(self, name)
             if not least < value <= most:
-                raise ConfigError(f"privacy.{name} must be above {least:g} and at most {most:g}, not {value}")
+                raise ConfigError(
+                    f"privacy.{name} must be above {least:g} and at most {most:g}, not {value}"
+                ).with_values(expected=f"{least:g} < x <= {most:g}", got=str(value))
         if not 0 <= self.noise_multiplier <= MAX_NOISE or not 0 <= self.fake_steps <= MAX_FAKE_STEPS:
             raise ConfigError(
                 f"privacy.noise_multiplier must be from 0 to {MAX_NOISE:g} and privacy.fake_steps from 0 to "
                 f"{MAX_FAKE_STEPS}, not {self.noise_multiplier} and {self.fake_steps}"
+            ).with_values(
+                expected=f"0..{MAX_NOISE:g} and 0..{MAX_FAKE_STEPS}",
+                got=f"{self.noise_multiplier} and {self.fake_steps}",
             )
 
     @property
@@ -307,12 +327,12 @@ class TrainingConfig:
         ):
             raise ConfigError(
                 "a perceptual discriminator needs loss.single_pass=true and both penalties at 0"
-            )
+            ).with_values(expected="loss.single_pass=true, and both penalties 0", got=str(self.loss))
         if self.generator.resolution != self.discriminator.resolution:
             raise ConfigError(
                 f"generator and discriminator differ in resolution: {self.generator.resolution} and "
                 f"{self.discriminator.resolution}"
-            )
+            ).with_values(expected=str(self.generator.resolution), got=str(self.discriminator.resolution))
 
     def _check_matching(self) -> None:
         if self.grey and not self.adapt:
@@ -323,9 +343,14 @@ class TrainingConfig:
             raise ConfigError(
                 f"matching_side must be from {MIN_MATCHING_SIDE} to {MAX_MATCHING_SIDE}, or 0 without adapt, "
                 f"not {self.matching_side}"
+            ).with_values(
+                expected=f"{MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}, or 0 without adapt",
+                got=str(self.matching_side),
             )
         if self.shift:
-            raise ConfigError(f"shift must be 0 with a matching_side, not {self.shift}")
+            raise ConfigError(f"shift must be 0 with a matching_side, not {self.shift}").with_values(
+                expected="0", got=str(self.shift)
+            )
         if self.adapt and self.flip:
             raise ConfigError("adaptation reads each face once and does not mirror it", hint="set flip=false")
         if self.privacy.active and not self.adapt:
@@ -357,13 +382,20 @@ class TrainingConfig:
 
     def _check_start(self) -> None:
         if self.start_sha256 and not re.fullmatch(r"[0-9a-f]{64}", self.start_sha256):
-            raise ConfigError(f"start_sha256 must be empty or 64 hex digits, not {self.start_sha256}")
+            raise ConfigError(
+                f"start_sha256 must be empty or 64 hex digits, not {self.start_sha256}"
+            ).with_values(expected="64 hex digits, or nothing", got=self.start_sha256)
         if self.start_parts and hash_of_parts(self.start_parts) != self.start_sha256:
-            raise ConfigError("start_sha256 is not the hash of start_parts", hint="let --from set both")
+            raise ConfigError(
+                "start_sha256 is not the hash of start_parts", hint="let --from set both"
+            ).with_values(expected="hashes that start_sha256 fits", got=self.start_parts)
         if not 0 <= self.discriminator_lead_images <= self.total_images:
             raise ConfigError(
                 f"discriminator_lead_images must be from 0 to the run's {self.total_images} images, not "
                 f"{self.discriminator_lead_images}"
+            ).with_values(
+                expected=f"0..{self.total_images}, the images of the run",
+                got=str(self.discriminator_lead_images),
             )
 
     @property
@@ -376,7 +408,9 @@ def check_batch(batch: int, total_images: int, *, least: int) -> None:
     """Raise `ConfigError` if a batch size is below `least`, too large, or more than a run's `total_images`."""
     check_range("the batch size", batch, least, MAX_BATCH)
     if total_images < batch:
-        raise ConfigError(f"too few images to train on: {total_images} is less than one batch of {batch}")
+        raise ConfigError(
+            f"too few images to train on: {total_images} is less than one batch of {batch}"
+        ).with_values(expected=f"at least one batch of {batch}", got=str(total_images))
 
 
 def hash_of_parts(parts: str) -> str:
@@ -390,7 +424,7 @@ def hash_of_parts(parts: str) -> str:
     if not re.fullmatch(rf"[0-9a-f]{{64}}( [0-9a-f]{{64}}){{0,{MAX_START_PARTS - 1}}}", parts):
         raise ConfigError(
             f"a run can start from at most {MAX_START_PARTS} generators, each named by its SHA-256"
-        )
+        ).with_values(expected=f"up to {MAX_START_PARTS} hashes of files", got=parts)
     return hashlib.sha256(bytes.fromhex(parts)).hexdigest()
 
 
@@ -404,9 +438,11 @@ def _check_layers(resolution: int, attention: tuple[int, ...], depth: int) -> No
             raise ConfigError(
                 f"attention needs a resolution of at least {BASE_RESOLUTION} and below {resolution}, not "
                 f"{side}"
-            )
+            ).with_values(expected=f"resolutions from {BASE_RESOLUTION} below {resolution}", got=str(side))
     if not 1 <= depth <= MAX_DEPTH:
-        raise ConfigError(f"depth must be from 1 to {MAX_DEPTH} residual blocks, not {depth}")
+        raise ConfigError(f"depth must be from 1 to {MAX_DEPTH} residual blocks, not {depth}").with_values(
+            expected=f"1..{MAX_DEPTH}", got=str(depth)
+        )
 
 
 def _check_resolution(resolution: int, doublings: int) -> None:
@@ -415,6 +451,8 @@ def _check_resolution(resolution: int, doublings: int) -> None:
         raise ConfigError(
             f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
             hint="give one width per doubling",
+        ).with_values(
+            expected=f"widths that take {BASE_RESOLUTION} to {resolution}", got=f"{doublings} widths"
         )
 
 
@@ -445,39 +483,13 @@ def override(config: TrainingConfig, assignments: Sequence[str]) -> TrainingConf
     """
     fields: dict[str, Any] = json.loads(to_json(config))
     for assignment in assignments:
-        path, separator, text = assignment.partition("=")
-        if not separator:
-            raise ConfigError(f"{assignment} is not an assignment", hint="write FIELD=VALUE")
-        *parts, last = path.strip().split(".")
-        target: Any = fields
-        for part in parts:
-            target = target.get(part) if isinstance(target, dict) else None
-        if not isinstance(target, dict) or last not in target or isinstance(target[last], dict):
-            raise ConfigError(f"no such field: {path}", hint=f"choose one of {', '.join(_flat(fields))}")
-        target[last] = _read_value(text)
+        assign_field(fields, assignment)
     return from_json(json.dumps(fields))
 
 
 def differences(before: DataclassInstance, now: DataclassInstance) -> str:
     """Format the fields in which two configurations differ, as `field: was X, now Y`, joined by semicolons."""
-    was, now_is = (_flat(dataclasses.asdict(config)) for config in (before, now))
+    was, now_is = (flat_fields(dataclasses.asdict(config)) for config in (before, now))
     return "; ".join(
         f"{name}: was {was[name]}, now {value}" for name, value in now_is.items() if was[name] != value
     )
-
-
-def _flat(fields: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
-    flat: dict[str, Any] = {}
-    for name, value in sorted(fields.items()):
-        if isinstance(value, dict):
-            flat |= _flat(value, f"{prefix}{name}.")
-        else:
-            flat[prefix + name] = value
-    return flat
-
-
-def _read_value(text: str) -> object:
-    try:
-        return json.loads(text)
-    except (ValueError, RecursionError):
-        return text

@@ -40,7 +40,9 @@ def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray
 def parse_seed(text: str) -> bytes:
     """Convert text to a 32-byte seed. 64 hex digits are decoded, and any other text, such as a number, is hashed."""
     if not text:
-        raise ConfigError("the seed is empty", hint="give 64 hex digits or any text")
+        raise ConfigError("the seed is empty", hint="give 64 hex digits or any text").with_values(
+            expected="64 hex digits or any text", got="nothing"
+        )
     if len(text) == 2 * SEED_BYTES:
         try:
             return bytes.fromhex(text)

@@ -28,10 +28,14 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     faces = open_faces(config.generator.resolution).named_by(config.people)
     known = read_document(run / DATASET_FILE) or {}
     if known.get("digest", faces.digest) != faces.digest:
-        raise ReportError(f"the run {run} was trained on other data than {faces.source}")
+        raise ReportError(f"the run {run} was trained on other data than {faces.source}").with_values(
+            expected=str(known["digest"]), got=faces.digest
+        )
     share = float(known.get("heldout_share", DEFAULT_HOLDOUT_SHARE))
     _, held_out = split_by_identity(faces, holdout_share=share)
     if not len(held_out):
-        raise ReportError(f"nobody was held out of the run {run}, whose hold-out share is {share}")
+        raise ReportError(
+            f"nobody was held out of the run {run}, whose hold-out share is {share}"
+        ).with_values(expected="a hold-out share with people in it", got=str(share))
     _, first = np.unique(np.asarray(held_out.identities), return_index=True)
     return held_out.images[np.sort(first)]

@@ -58,11 +58,15 @@ def check_evaluation(
     """
     trained = _trained_generator(stages)
     if trained is not None and trained != generator:
-        raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's")
+        raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's").with_values(
+            expected=generator, got=trained
+        )
     if document is None:
         return
     if document.get("generator_sha256") != generator:
-        raise ReportError(f"{folder / REPORT_FILE} belongs to another generator than the run's")
+        raise ReportError(f"{folder / REPORT_FILE} belongs to another generator than the run's").with_values(
+            expected=generator, got=str(document.get("generator_sha256") or "none")
+        )
     verdicts = document.get("discriminator")
     if isinstance(verdicts, dict) and not all(
         isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
@@ -77,7 +81,9 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
     """Raise `ReportError` unless the batch was made by the generator with this hash."""
     trained = _trained_generator(stages)
     if trained != generator:
-        raise ReportError(f"{folder} was made by another generator than the run's")
+        raise ReportError(f"{folder} was made by another generator than the run's").with_values(
+            expected=generator, got=trained or "none"
+        )
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
@@ -92,7 +98,12 @@ def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> N
     roots = [Records(records.packed[a * RECORD_BYTES : b * RECORD_BYTES]).root() for a, b in pairwise(ends)]
     named = str(told.get("group"))
     if ends[-1] != len(records) or group_id(roots).hex() != named:
-        raise ReportError(f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)")
+        raise ReportError(
+            f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)"
+        ).with_values(
+            expected=f"the group of {len(records)} images that is in the folder",
+            got=f"group {named} of {ends[-1]} images",
+        )
 
 
 def _trained_generator(stages: Sequence[StageRecord]) -> str | None:

@@ -49,5 +49,8 @@ class CollapseWatch:
                 f"the generator collapsed by image {images_seen}: its faces have only {share:.2%} of the "
                 f"variety of real ones, at {self._collapsed} checkpoints in a row",
                 hint="resume from an earlier checkpoint with a lower learning rate or a higher penalty",
+            ).with_values(
+                expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",
+                got=f"{share:.2%} at {self._collapsed} checkpoints in a row",
             )
         return share

@@ -44,7 +44,7 @@ class ProcessGroup:
         if batch % self.size:
             raise ConfigError(
                 f"a batch of {batch} cannot be shared evenly", hint=f"use a multiple of {self.size}"
-            )
+            ).with_values(expected=f"a multiple of {self.size}", got=str(batch))
         part = batch // self.size
         return slice(self.rank * part, (self.rank + 1) * part)
 
@@ -101,6 +101,8 @@ def open_group(*, cuda: bool) -> Iterator[ProcessGroup]:
         raise ConfigError(
             f"incomplete launch of several processes ({error})",
             hint=f"use torchrun, which sets {', '.join(LAUNCHED)}",
+        ).with_values(
+            expected=f"{', '.join(LAUNCHED)} in the environment, as torchrun sets them", got=str(error)
         ) from error
     if size == 1:
         yield ALONE

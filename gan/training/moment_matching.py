@@ -86,7 +86,7 @@ class MatchingTrainer(Trainer):
         if len(images) < IMAGES_PER_AXIS:
             raise DatasetError(
                 f"too few faces to match moments: {len(images)} of the {IMAGES_PER_AXIS} needed"
-            )
+            ).with_values(expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images)))
         self._teachers = self._open_teachers()
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
 

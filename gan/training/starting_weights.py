@@ -84,19 +84,19 @@ class StartingWeights:
             raise ConfigError(
                 f"start_sha256 is {config.start_sha256 or 'empty'}, but the starting weights have "
                 f"{self.sha256}"
-            )
+            ).with_values(expected=self.sha256, got=config.start_sha256 or "none")
         if config.generator != self.generator.config.generator:
             raise ConfigError(
                 "the run cannot start from this generator, whose shape differs "
                 f"({differences(self.generator.config.generator, config.generator)})",
                 hint="choose its preset",
-            )
+            ).with_values(expected=str(config.generator), got=str(self.generator.config.generator))
         if self.state is not None and config.discriminator != self.generator.config.discriminator:
             raise ConfigError(
                 "the run cannot start from this discriminator, whose shape differs "
                 f"({differences(self.generator.config.discriminator, config.discriminator)})",
                 hint="start from the run's generator.safetensors: then the discriminator starts from scratch",
-            )
+            ).with_values(expected=str(config.discriminator), got=str(self.generator.config.discriminator))
 
 
 def open_start(*names: str) -> StartingWeights:
@@ -129,7 +129,7 @@ def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:
         if other.config.generator != first.config.generator:
             raise ConfigError(
                 f"cannot average {first.path} and {other.path}: the generators have different shapes"
-            )
+            ).with_values(expected=str(first.config.generator), got=str(other.config.generator))
     weights = [generator.module.state_dict() for generator in generators]
     mean = {name: torch.stack([part[name].float() for part in weights]).mean(dim=0) for name in weights[0]}
     first.module.load_state_dict(mean)

@@ -64,7 +64,7 @@ class Trainer:
         if len(images) < config.batch:
             raise DatasetError(
                 f"the data set ({len(images)} images) is smaller than a batch of {config.batch}"
-            )
+            ).with_values(expected=str(config.batch), got=str(len(images)))
         self.config = config
         self.device = device
         self.group = group
@@ -101,6 +101,9 @@ class Trainer:
                 f"the loss of {self.config.preset} cannot be compiled, because its R1 and R2 penalties "
                 "differentiate twice",
                 hint="leave --compile out",
+            ).with_values(
+                expected="a loss without penalties: torch.compile does not differentiate twice",
+                got=f"{self.config.preset} with R1 and R2",
             )
         return torch.compile(self.generator), torch.compile(self.discriminator)
 
@@ -115,7 +118,7 @@ class Trainer:
             if self.config.start_sha256:
                 raise ConfigError(
                     "start_sha256 is set without weights to start from", hint="use --from, which sets it"
-                )
+                ).with_values(expected="--from, which sets it", got="none")
             return
         start.check(self.config)
         averaged = start.generator.module.state_dict()
@@ -272,7 +275,7 @@ class Trainer:
                 f"training diverged at image {self.images_seen}: {', '.join(broken)}, "
                 f"but losses must be finite and at most {MOMENT_MAX:g}",
                 hint="resume from the last checkpoint with a lower learning rate",
-            )
+            ).with_values(expected=f"finite losses up to {MOMENT_MAX:g}", got=", ".join(broken))
         for total in self._sums.values():
             total.zero_()
         self._counted = self._penalties = 0
@@ -297,6 +300,8 @@ class Trainer:
             raise CheckpointError(
                 f"the training state belongs to another configuration ({differences(before, self.config)})",
                 hint="start a new run folder, or drop the options that changed",
+            ).with_values(
+                expected="the options that it was started with", got=differences(before, self.config)
             )
         self.generator.load_state_dict(state_tensors(state, "generator"))
         self.discriminator.load_state_dict(state_tensors(state, "discriminator"))

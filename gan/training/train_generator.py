@@ -279,7 +279,7 @@ class TrainingRun:
             raise ConfigError(
                 f"the run was started on other data: it had {expected}, and now has {got}",
                 hint=f"{fault}; start a new one" if fault else "",
-            )
+            ).with_values(expected=expected, got=got)
 
     def _dataset_facts(self) -> dict[str, object]:
         return {

@@ -269,6 +269,9 @@ class AnonymizationRecord:
             raise error(
                 f"{what} is damaged, or from a newer facechain ({type(problem).__name__}: {problem})",
                 advice="anonymise the photographs again, into a new folder",
+            ).with_values(
+                expected=f"the record that facechain anonymize writes ({FORMAT})",
+                got=f"{type(problem).__name__}: {problem}",
             ) from problem
         return cls(
             method=method,

@@ -114,14 +114,16 @@ class FolderSource:
                     elif not entry.is_file():
                         self.refused[name] = self._error(
                             f"{self.describe(name)} is a pipe or device, not a regular file"
-                        )
+                        ).with_values(expected="a plain file", got="a special one")
                     count += 1
                     check_count(self._root, count, self._error)
                     yield name
 
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
-            return self._error(f"{self.describe(name)} is a symbolic link that does not lead to a file")
+            return self._error(
+                f"{self.describe(name)} is a symbolic link that does not lead to a file"
+            ).with_values(expected="a plain file", got="a broken symbolic link")
         return _link_error(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
@@ -135,7 +137,7 @@ class FolderSource:
         except OSError as error:
             raise self._error(
                 f"cannot read the folder {folder}: {error.strerror}", advice="check its owner and permissions"
-            ) from error
+            ).with_values(expected="a folder that can be read", got=str(error.strerror)) from error
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         if name in self.refused:
@@ -200,7 +202,9 @@ class ZipSource:
         litter: set[str] = set()
         for name, member in list_members(archive):
             if not (name or lenient):
-                raise self._error(f"{path} has a member without a name", advice="pack the archive again")
+                raise self._error(
+                    f"{path} has a member without a name", advice="pack the archive again"
+                ).with_values(expected="members with names", got="one without")
             if is_system_file(name.rstrip("/")):
                 litter.add(system_prefix_of(name.rstrip("/")))
                 self.litter_count += not name.endswith("/")
@@ -229,7 +233,9 @@ class ZipSource:
             problem = "is compressed by another method than deflate"
             advice = "unpack the archive and name the folder"
         if problem is not None:
-            raise self._error(f"{self.describe(name)} cannot be read, because it {problem}", advice=advice)
+            raise self._error(
+                f"{self.describe(name)} cannot be read, because it {problem}", advice=advice
+            ).with_values(expected="a plain file below the archive", got=problem)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         size = self.size_of(name)
@@ -268,7 +274,7 @@ class ZipSource:
         except ArchiveUnreadable as error:
             raise self._error(
                 f"{self.describe(name)}: {error.message}", advice="pack the archive again"
-            ) from error
+            ).with_values(expected=error.expected, got=error.got) from error
 
     def describe(self, name: str) -> str:
         return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"
@@ -306,13 +312,17 @@ def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileReject
 
 def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
     """Convert an OSError from reading the file `what` into an `error`."""
-    return error(f"cannot read {what}: {cause.strerror}")
+    return error(f"cannot read {what}: {cause.strerror}").with_values(
+        expected="a file that can be read", got=str(cause.strerror)
+    )
 
 
 def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
     """Raise `error` if a folder or archive has more than `FILES_MAX` files."""
     if count > FILES_MAX:
-        raise error(f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts")
+        raise error(
+            f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts"
+        ).with_values(expected=f"at most {FILES_MAX} files", got="more")
 
 
 def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
@@ -323,9 +333,11 @@ def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
     return error(
         f"{what} is a symbolic link, which is not followed",
         advice="put a copy in its place, or name it by itself",
-    )
+    ).with_values(expected="a plain file", got="a link")
 
 
 def _check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
     if size_bytes > max_bytes:
-        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes")
+        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes").with_values(
+            expected=f"at most {max_bytes} bytes", got="more"
+        )

@@ -163,7 +163,7 @@ class _ArchiveOpener:
         if names and depth == MAX_NESTING:
             raise self.error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
-            )
+            ).with_values(expected=f"at most {MAX_NESTING} archives in each other", got="more")
         if isinstance(source, ZipSource):
             try:
                 self.budget.reserve(map(source.size_of, names))
@@ -218,7 +218,7 @@ class _ArchiveOpener:
         if source.size_of(name) > MAX_NESTED_BYTES:
             raise self.error(
                 f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
-            )
+            ).with_values(expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
         with self._lock:
             start = end = self._copies.seek(0, os.SEEK_END)
         with source.open(name) as file:
@@ -238,7 +238,9 @@ class _ArchiveOpener:
 
     def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
         advice = ADVICE if cause.code == "archive-bomb" else None
-        return self.error(f"{what}: {cause.message}", advice=advice)
+        return self.error(f"{what}: {cause.message}", advice=advice).with_values(
+            expected=cause.expected, got=cause.got
+        )
 
 
 def _is_really_an_image(source: Source, name: str) -> bool:

@@ -122,6 +122,9 @@ def read_store(data: bytes, context: Any) -> C2paStore | None:
         raise MarkError(
             f"the file is {describe_bytes(data) if result is None else result.name}, "
             f"but manifests are read only from {', '.join(item.name for item in READABLE)}"
+        ).with_values(
+            expected=f"one of {', '.join(item.name for item in READABLE)}",
+            got=describe_bytes(data) if result is None else result.name,
         )
     return _read(result.media_type, data, context)
 
@@ -148,4 +151,6 @@ def _read(media_type: str, data: bytes, context: Any) -> C2paStore | None:
     except c2pa.C2paError as error:
         if str(error).startswith(_REMOTE):
             return C2paStore(content={}, elsewhere=str(error).rpartition(" ")[2])
-        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}") from error
+        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}").with_values(
+            got=str(error)
+        ) from error

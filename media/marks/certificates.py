@@ -153,16 +153,18 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
         chain = tuple(x509.load_pem_x509_certificates(pem))
         missing = [text for text, passes in _RULES if not passes(chain[0])]
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})").with_values(
+            expected="certificates in PEM, the signer's own first", got=str(error)
+        ) from error
     if len(missing) == 1 and _has_expired(chain[0]):
         raise CertificateExpiredError(
             f"{source}: {_validity(chain[0])}, so it lacks {missing[0]}", hint=RENEW_ADVICE
-        )
+        ).with_values(expected=missing[0], got="one without")
     if missing:
         raise CertificateError(
             f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it lacks {' and '.join(missing)}",
             hint="ask its issuer for a certificate that signs C2PA claims",
-        )
+        ).with_values(expected=", ".join(missing), got="one without")
     _check_order(chain, source)
     return Certificates(chain=chain, algorithm=algorithm_of(chain[0]) or "")
 
@@ -176,7 +178,9 @@ def read_roots(pem: bytes, source: str) -> bytes:
     try:
         found = x509.load_pem_x509_certificates(pem)
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})").with_values(
+            expected="certificates in PEM", got=str(error)
+        ) from error
     return pem_of(*found)
 
 
@@ -194,7 +198,9 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
             hint="use --sign-command with a program that can decrypt it",
         ) from None
     except ValueError as error:
-        raise CertificateError(f"{source} has no valid private key in PEM format ({error})") from error
+        raise CertificateError(f"{source} has no valid private key in PEM format ({error})").with_values(
+            expected="a private key in PEM", got=str(error)
+        ) from error
     if key.public_key() != certificates.own.public_key():
         raise CertificateError(f"{source} is not the key of {certificates.name}'s certificate")
     return private_pem_of(key)
@@ -338,4 +344,6 @@ def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
             raise CertificateError(
                 f"{source}: {name_of(above)} follows {name_of(below)} in the chain, but is not its issuer",
                 hint="put the signer's certificate first, then each issuer in turn",
+            ).with_values(
+                expected=f"the issuer of {name_of(below)} after its certificate", got=name_of(above)
             )

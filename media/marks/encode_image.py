@@ -44,11 +44,15 @@ class Encoding:
         """Parse a format name such as "png" and a quality. Raise MarkError if either is not supported."""
         image_format = FORMATS.get(name.lower())
         if image_format is None:
-            raise MarkError(f"the format {name!a} is not supported", hint="choose png, jpeg or webp")
+            raise MarkError(
+                f"the format {name!a} is not supported", hint="choose png, jpeg or webp"
+            ).with_values(expected="png, jpeg or webp", got=ascii(name))
         if quality is not None and image_format is PNG:
             raise MarkError("a PNG has no quality", hint="leave it out, or choose jpeg or webp")
         if quality is not None and quality not in QUALITIES:
-            raise MarkError(f"the quality {quality} is out of range", hint="choose 1 to 100")
+            raise MarkError(f"the quality {quality} is out of range", hint="choose 1 to 100").with_values(
+                expected="1 to 100", got=str(quality)
+            )
         return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
 
     def encode(self, image: Image.Image) -> bytes:
@@ -61,7 +65,9 @@ class Encoding:
         try:
             return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
         except (OSError, ValueError) as error:  # such as a side that is too long for the format
-            raise MarkError(f"the image cannot be written as {self.format.name}: {error}") from error
+            raise MarkError(f"the image cannot be written as {self.format.name}: {error}").with_values(
+                got=str(error)
+            ) from error
 
 
 def plain_image(given: object) -> Image.Image:
@@ -82,7 +88,9 @@ def plain_image(given: object) -> Image.Image:
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
     except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
-        raise MarkError(f"the image cannot be converted to RGB: {error}") from error
+        raise MarkError(f"the image cannot be converted to RGB: {error}").with_values(
+            got=str(error)
+        ) from error
     if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
         plain = plain.convert("RGB")
     plain.info = {

@@ -53,7 +53,7 @@ class Model:
         if self.weights is not None and len(self.weights) != HASH_BYTES:
             raise MarkError(
                 f"the hash of the model's weights has {len(self.weights)} bytes, but a SHA-256 has {HASH_BYTES}"
-            )
+            ).with_values(expected=f"a SHA-256 of {HASH_BYTES} bytes", got=f"{len(self.weights)} bytes")
 
     @classmethod
     def of(cls, model: Self | str) -> Self:
@@ -105,8 +105,10 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
     except DecodeError as error:
         raise MarkError(
             f"{problem}: it must have at most {max_bytes} bytes and no control characters"
-        ) from error
+        ).with_values(expected=str(error.expected), got=str(error.got)) from error
     except UnicodeEncodeError as error:
-        raise MarkError(f"{problem}: {text!a} is not valid UTF-8") from error
+        raise MarkError(f"{problem}: {text!a} is not valid UTF-8").with_values(
+            expected="UTF-8", got=ascii(text)
+        ) from error
     if not text.strip():
-        raise MarkError(f"{problem}: it is empty")
+        raise MarkError(f"{problem}: it is empty").with_values(expected="some text", got="nothing")

@@ -479,5 +479,5 @@ def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
         raise MarkError(
             f"the file cannot be marked, because it is {kind}",
             hint=f"use one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
-        )
+        ).with_values(expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}", got=kind)
     return image_format

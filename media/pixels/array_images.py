@@ -33,10 +33,12 @@ def image_of(given: object) -> Image.Image:
         if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
             raise MarkError(
                 f"the array's values are out of range ({low:g} to {high:g})", hint="scale them to 0 to 1"
-            )
+            ).with_values(expected="0 to 1", got=f"{low:g} to {high:g}")
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
-        raise MarkError(f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats")
+        raise MarkError(
+            f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats"
+        ).with_values(expected="uint8 or floats", got=str(samples.dtype))
     return Image.fromarray(np.ascontiguousarray(samples))
 
 
@@ -45,6 +47,8 @@ def _to_numpy(given: Any) -> NDArray[Any]:
         raise MarkError(
             f"a value of type {type(given).__name__} cannot be marked",
             hint="pass a PIL image, an array or the bytes of an image file",
+        ).with_values(
+            expected="a PIL image, an array or the bytes of an image file", got=type(given).__name__
         )
     try:
         if hasattr(given, "detach"):  # PyTorch
@@ -52,7 +56,7 @@ def _to_numpy(given: Any) -> NDArray[Any]:
             given = given.float() if given.is_floating_point() else given
         samples = np.asarray(given)
     except (TypeError, RuntimeError) as error:
-        raise MarkError(f"the array cannot be read: {error}") from error
+        raise MarkError(f"the array cannot be read: {error}").with_values(got=str(error)) from error
     return samples.astype(np.float32) if samples.dtype.name == "bfloat16" else samples
 
 
@@ -70,7 +74,7 @@ def _channels_last(samples: NDArray[Any]) -> NDArray[Any]:
         raise MarkError(
             f"the array is not one image: its shape is {shape}, not (height, width, channels) or "
             "(channels, height, width)"
-        )
+        ).with_values(expected="the shape (height, width, channels)", got=str(shape))
     return samples
 
 
@@ -78,4 +82,4 @@ def _check_single(count: int) -> None:
     if count != 1:
         raise MarkError(
             f"the input is not one image, but a batch of {count}", hint="mark each image by itself"
-        )
+        ).with_values(expected="the shape (height, width, channels)", got=f"a batch of {count}")

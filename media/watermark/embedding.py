@@ -175,6 +175,9 @@ def check_size(width: int, height: int) -> None:
         raise WatermarkSizeError(
             f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
             f"pixels a side and may be at most {ASPECT_RATIO_MAX} times as long as wide"
+        ).with_values(
+            expected=f"at least {LEAST_SIDE} pixels a side, and at most {ASPECT_RATIO_MAX} times as long as wide",
+            got=f"{width} x {height}",
         )
 
 

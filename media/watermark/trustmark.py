@@ -53,7 +53,7 @@ class TrustMarks:
             raise WatermarkSizeError(
                 f"the image cannot carry a TrustMark: it is {width} x {height}, "
                 f"but needs at least {LEAST_SIDE} pixels a side"
-            )
+            ).with_values(expected=f"at least {LEAST_SIDE} pixels a side", got=f"{width} x {height}")
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
         """Return the image with the 8-byte `code` embedded as a TrustMark."""
@@ -100,7 +100,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     except Exception as error:  # the package can raise anything
         raise MarkError(
             f"Adobe's package trustmark does not load: {type(error).__name__}: {error}"
-        ) from error
+        ).with_values(got=f"{type(error).__name__}: {error}") from error
 
 
 def _load(folder: Path) -> Any:
@@ -144,4 +144,4 @@ def _models_error(folder: Path, content: str) -> MarkError:
         f"{folder} has {content}",
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
         f'{quote_word(sys.executable)} -c "{fetch}"',
-    )
+    ).with_values(expected=f"{', '.join(MODELS)} in {folder}", got=content)

@@ -37,7 +37,9 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
     if (is_proof(image) or looks_like_result(image)) and not proof:  # it was put in the image field
         image, proof = b"", image
     if not image and not proof:
-        raise ApiProblem(400, "bad-request", "no file was sent; choose one and try again", expected="a file")
+        raise ApiProblem(
+            400, "bad-request", "no file was sent; choose one and try again", expected="a file", got="none"
+        )
     context = context_of(request)
     upload, found = await _check(context, image) if image else (None, None)
     result = None

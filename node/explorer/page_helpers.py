@@ -39,7 +39,9 @@ async def uploaded_image(request: web.Request) -> bytes:
     """Return the file uploaded in the form's `image` field. Raises `ApiProblem` 400 if there is none."""
     data = (await uploaded_files(request)).get("image")
     if not data:
-        raise ApiProblem(400, "bad-request", "no image was sent; choose one and try again", expected="a file")
+        raise ApiProblem(
+            400, "bad-request", "no image was sent; choose one and try again", expected="a file", got="none"
+        )
     return data
 
 

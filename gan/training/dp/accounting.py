@@ -102,6 +102,8 @@ def sample_rate(*, batch: int, records: int) -> float:
             f"too few records to train on privately: {records} of the {math.ceil(batch / MAX_SAMPLE_RATE)} "
             f"that a batch of {batch} needs",
             hint="use more data or a smaller batch",
+        ).with_values(
+            expected=f"at least {math.ceil(batch / MAX_SAMPLE_RATE)} for a batch of {batch}", got=str(records)
         )
     return batch / records
 
@@ -113,7 +115,9 @@ def check_delta(delta: float, *, records: int) -> None:
     private.
     """
     if delta * records >= 1:
-        raise PrivacyError(f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}")
+        raise PrivacyError(
+            f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}"
+        ).with_values(expected=f"below 1/{records}, the number of records", got=f"{delta:g}")
 
 
 @cache
@@ -134,7 +138,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
         raise PrivacyError(
             f"the privacy accountants disagree: PRV gives ε = {prv:.4f}, above RDP's {rdp:.4f}"
-        )
+        ).with_values(expected=f"PRV at most RDP's {rdp:.4f}", got=f"{prv:.4f}")
     return Spending(prv=prv, rdp=rdp)
 
 
@@ -158,7 +162,7 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
         except ValueError as error:
             raise PrivacyError(
                 f"no noise level meets the privacy budget ({error})", hint="raise --dp-epsilon"
-            ) from error
+            ).with_values(got=str(error)) from error
     high, low = float(enough), float(enough) * RDP_LOOSENESS
     for _ in range(NOISE_HALVINGS):
         middle = (low + high) / 2

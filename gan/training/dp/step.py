@@ -78,7 +78,7 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
         raise PrivacyError(
             f"a guarantee per person needs the person of every image, but {unnamed} images have none",
             hint="add their identities to labels.csv, or give each person a folder and add --folders-are-people",
-        )
+        ).with_values(expected="an identity for each image in labels.csv", got=f"{unnamed} images without")
     people = faces.images_by_person()
     return [np.array(people[who]) for who in sorted(people)]
 
@@ -110,7 +110,10 @@ def open_secret(folder: Path, *, group: ProcessGroup, compiled: bool) -> Secret 
             support.
     """
     if group.size > 1 or compiled:
-        raise ConfigError("private training runs only in one process, without --compile")
+        raise ConfigError("private training runs only in one process, without --compile").with_values(
+            expected="one process, without --compile",
+            got=f"{group.size} processes" + (", compiled" if compiled else ""),
+        )
     place = SecretFolder.of(folder)
     return place.create() if newest_state(folder) is None else place.read()
 
@@ -144,6 +147,8 @@ class PrivateTrainer(Trainer):
                 f"a privacy budget of ε = {config.privacy.epsilon:g} is too small for one step, which costs "
                 f"{spending(self.mechanism, 1).prv:.3f}",
                 hint="raise the noise or the budget",
+            ).with_values(
+                expected=f"at least {spending(self.mechanism, 1).prv:.3f}", got=f"{config.privacy.epsilon:g}"
             )
 
     @property
@@ -161,6 +166,9 @@ class PrivateTrainer(Trainer):
             raise PrivacyError(
                 f"the privacy budget is spent: ε = {self.config.privacy.epsilon:g} allows {self._allowed} "
                 "steps"
+            ).with_values(
+                expected=f"at most {self._allowed} steps at ε = {self.config.privacy.epsilon:g}",
+                got=f"step {self.step + 1}",
             )
         super().run_step()
 
@@ -323,10 +331,10 @@ class PrivateTrainer(Trainer):
             raise CheckpointError(
                 f"the accountant's history in the checkpoint is {state.get('dp_history')}, but this run's is "
                 f"{expected}"
-            )
+            ).with_values(expected=str(expected), got=str(state.get("dp_history")))
         self._drawn = str(state.get(DRAWS, BY_POSITION if self.step else PER_RECORD))
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(
                 "secret/noise.key is the secret of another run", hint="restore this run's key"
-            )
+            ).with_values(expected=str(known), got=self._secret.fingerprint)

@@ -40,7 +40,9 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
     try:
         Attestation.decode(payload.encode())
     except DecodeError as error:
-        raise UsageError(f"--note must be {error.expected}, not {error.got}") from error
+        raise UsageError(f"--note must be {error.expected}, not {error.got}").with_values(
+            expected=error.expected, got=error.got
+        ) from error
     return story, payload
 
 
@@ -51,10 +53,16 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
     """
     if found.result is not Result.VERIFIED:
         kind, reason = _REFUSALS[found.result]
-        raise kind(f"the image cannot be attested: {reason}")
+        raise kind(f"the image cannot be attested: {reason}").with_values(
+            expected="the pixels of a registered image", got=reason
+        )
     if number >= len(found.claims):
-        raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}")
+        raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}").with_values(
+            expected=f"0 to {len(found.claims) - 1}", got=str(number)
+        )
     story = found.claims[number].story
     if story is None:
-        raise CheckFailedError(f"the evidence of claim {number} fails a check, so it cannot be attested")
+        raise CheckFailedError(
+            f"the evidence of claim {number} fails a check, so it cannot be attested"
+        ).with_values(expected="valid evidence", got="evidence that fails a check")
     return story

@@ -165,7 +165,7 @@ def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> Non
     if trusted is not None and found != trusted:
         raise CheckFailedError(
             f"the headers of {source} belong to network {found.hex()}, not to {trusted.hex()}"
-        )
+        ).with_values(expected=trusted.hex(), got=found.hex())
 
 
 def _refused(source: str, error: ConsensusError) -> CheckFailedError:
@@ -185,5 +185,7 @@ def _content(path: Path) -> bytes:
         if start != HEADERS_MAGIC:
             return start
         if path.stat().st_size > MAX_FILE_BYTES:
-            raise UsageError(f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes")
+            raise UsageError(
+                f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes"
+            ).with_values(expected=f"at most {MAX_FILE_BYTES} bytes", got=path.stat().st_size)
         return start + file.read()

@@ -2,19 +2,18 @@
 
 from typing import Any, Final, Self
 
+from ....consensus.base.exit_codes import ErrorWithValues, truncate
 from ....consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 - exported
-from ....consensus.base.exit_codes import ReportedError, format_error, truncate
 
 GOT_CHARACTERS_MAX: Final = 1_000
 """Maximum length of the offending value (`got`) quoted in an error, which may come from an arbitrary file."""
 _REASON_CHARACTERS_MAX: Final = 300
 
 
-class ClientError(ReportedError):
+class ClientError(ErrorWithValues):
     """Base class of the errors that the client raises. `advice` says what the user can do about one."""
 
     exit_code = ExitCode.FAILED
-    _is_sentence = False
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
@@ -33,14 +32,10 @@ class ClientError(ReportedError):
         `got`) are copied to this error, but are not printed.
         """
         self.message += f": {truncate(cause.message, _REASON_CHARACTERS_MAX)}"
-        self.expected, self.got = cause.expected, truncate(cause.got, _REASON_CHARACTERS_MAX)
-        self._is_sentence = True
-        return self
+        return self.with_values(expected=cause.expected, got=cause.got)
 
     def __str__(self) -> str:
-        if self._is_sentence:
-            return format_error(self.message, None, None, self.advice)
-        return format_error(self.message, self.expected, self.got, self.advice)
+        return self._format(self.message, self.advice)
 
 
 class NotFoundError(ClientError):

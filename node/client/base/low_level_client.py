@@ -160,6 +160,9 @@ class NodeApi(NodeSession):
                 raise CheckFailedError(
                     f"statement {statement_id.hex()} has {found.confirmations} of {confirmations} confirmations after {timeout_seconds:g} s",
                     advice="the node still has the statement; check again later",
+                ).with_values(
+                    expected=f"{confirmations} confirmations within {timeout_seconds:g} s",
+                    got=f"{found.confirmations}, {found.receipt}",
                 )
             await asyncio.sleep(poll_seconds)
 

@@ -81,6 +81,7 @@ class NotANode(UnreachableError, AnswerError):
         """Describe the failure. `request` is text with the HTTP method and the URL of the request."""
         message = f"{request} was answered with status {status} by a server that is not a facechain node"
         ClientError.__init__(self, message, advice=advice)
+        self.with_values(expected="an answer of a facechain node", got=f"status {status}")
         self.status = status
 
 
@@ -244,7 +245,7 @@ class NodeSession:
             raise UnreachableError(
                 f"could not reach the node at {self.api}: {_reason(error)}",
                 advice="start the node or check the address" + _proxy_note(),
-            ) from error
+            ).with_values(expected="an answer", got=_reason(error)) from error
 
 
 async def _read(url: str, answer: HttpResponse) -> bytes:

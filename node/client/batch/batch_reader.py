@@ -20,6 +20,7 @@ from ....consensus.base.hashing import sha256
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
+from .batch_fields import BatchFields
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_folder import SizeRun, disclosures_of, read_images_of
@@ -174,7 +175,7 @@ def read_image_files(
             if sha256(data) != digest:
                 raise BatchRejected(
                     f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
-                )
+                ).with_values(expected=f"SHA-256 {digest.hex()}", got="another file")
             sent.add(digest)
             yield digest, data
 
@@ -292,7 +293,7 @@ def _check_none_produced(source: Source) -> None:
             raise BatchRejected(
                 f"{source.describe(name).removesuffix(f'/{BATCH_FILE}')} is a produced batch among other files",
                 advice="name that folder with --batch, or its images/ to register them as plain files",
-            )
+            ).with_values(expected="a produced batch by itself", got="one among other files")
 
 
 def _sidecars(source: Source) -> frozenset[str]:
@@ -334,7 +335,7 @@ def _indices(names: Sequence[str]) -> list[int]:
 
 def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFolder:
     content = _json(source, BATCH_FILE, FORMAT)
-    facts = _BatchFields(content, source.describe(BATCH_FILE))
+    facts = BatchFields(content, source.describe(BATCH_FILE))
     records = _records(source, facts)
     names = tuple(f"{IMAGES}{record.generator_index:08d}.png" for record in records)
     present = set(source.names)
@@ -367,7 +368,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
     )
 
 
-def _records(source: Source, facts: _BatchFields) -> Records:
+def _records(source: Source, facts: BatchFields) -> Records:
     count = facts.number("count")
     packed = (
         source.read(RECORDS_FILE, max_bytes=RECORD_BYTES * IMAGES_MAX)
@@ -377,11 +378,14 @@ def _records(source: Source, facts: _BatchFields) -> Records:
     if len(packed) != count * RECORD_BYTES or not count:
         raise BatchRejected(
             f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for each of the batch's {count} images, and at least one image"
+        ).with_values(
+            expected=f"{count} records, {count * RECORD_BYTES} bytes, at least one record",
+            got=f"{len(packed)} bytes",
         )
     return Records(packed)
 
 
-def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequence[ImageFacts]) -> None:
+def _compare(source: Source, facts: BatchFields, records: Records, images: Sequence[ImageFacts]) -> None:
     """Raise BatchRejected if the images in a folder from `facechain produce` differ from what its metadata says.
 
     The hashes, the width and height, and manifest.json are compared.
@@ -395,20 +399,27 @@ def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequ
                 raise BatchRejected(
                     f"{source.describe(image.name)} has the {what} {got.hex()}, but {RECORDS_FILE} lists {expected.hex()}",
                     advice=_PRODUCE_AGAIN,
-                )
+                ).with_values(expected=f"{what} {expected.hex()} as in {RECORDS_FILE}", got=got.hex())
     size = (facts.number("width"), facts.number("height"))
     if size != (images[0].width, images[0].height):
         raise BatchRejected(
             f"{facts.what} states the size {size[0]} x {size[1]}, but the images are {images[0].width} x {images[0].height}"
+        ).with_values(
+            expected=f"the images' size {images[0].width} x {images[0].height}", got=f"{size[0]} x {size[1]}"
         )
     manifest = manifest_bytes(images)
     if MANIFEST_FILE not in source.names:
-        raise BatchRejected(f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN)
+        raise BatchRejected(
+            f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN
+        ).with_values(expected=MANIFEST_FILE, got="none")
     stored = source.read(MANIFEST_FILE, max_bytes=MANIFEST_BYTES_MAX)
     if stored != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
         raise BatchRejected(
             f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
             advice=_PRODUCE_AGAIN,
+        ).with_values(
+            expected=f"the manifest of these images, SHA-256 {sha256(manifest).hex()}",
+            got=sha256(stored).hex(),
         )
     _check_perceptual_hashes(source, b"".join(image.look for image in images), public=facts.flag("public"))
 
@@ -424,12 +435,12 @@ def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> N
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
             advice="it was written by another version of facechain: produce the batch again",
-        )
+        ).with_values(expected="the perceptual hashes of these images", got="others")
     if public and not is_there:
         raise BatchRejected(
             f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
             advice="copy the folder again, or submit its images/ as plain files",
-        )
+        ).with_values(expected=f"the perceptual hashes of a public batch, {len(looks)} bytes", got="nothing")
 
 
 def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
@@ -446,50 +457,12 @@ def _json(source: Source, name: str, expected_format: str) -> dict[str, Any]:
     try:
         content = json.loads(source.read(name, max_bytes=JSON_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise BatchRejected(f"{what} is not valid JSON: {error}") from error
+        raise BatchRejected(f"{what} is not valid JSON: {error}").with_values(
+            expected="JSON", got=str(error)
+        ) from error
     found = content.get("format") if isinstance(content, dict) else None
     if not isinstance(content, dict) or found != expected_format:
-        raise BatchRejected(f"{what} has the format {str(found)[:80]}, but must have {expected_format}")
+        raise BatchRejected(
+            f"{what} has the format {str(found)[:80]}, but must have {expected_format}"
+        ).with_values(expected=f"format {expected_format}", got=str(found)[:80])
     return content
-
-
-class _BatchFields:
-    """Typed access to the fields of batch.json. An invalid field raises BatchRejected."""
-
-    def __init__(self, content: dict[str, Any], what: str) -> None:
-        self.content = content
-        self.what = what
-
-    def _refuse(self, name: str, expected: str) -> BatchRejected:
-        got = repr(self.content.get(name))[:80]
-        return BatchRejected(f"{self.what}: {name} must be {expected}, not {got}")
-
-    def number(self, name: str) -> int:
-        value = self.content.get(name)
-        if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value < 2**32:
-            raise self._refuse(name, "a whole number below 2^32")
-        return value
-
-    def flag(self, name: str) -> bool:
-        value = self.content.get(name)
-        if not isinstance(value, bool):
-            raise self._refuse(name, "true or false")
-        return value
-
-    def optional_hash(self, name: str) -> bytes | None:
-        return None if self.content.get(name) is None else self.hash(name)
-
-    def hash(self, name: str) -> bytes:
-        value = self.content.get(name)
-        if not isinstance(value, str) or not re.fullmatch(r"[0-9a-f]{64}", value):
-            raise self._refuse(name, "64 lower-case hex digits")
-        return bytes.fromhex(value)
-
-    def reference(self, name: str, stages: Sequence[StageDraft]) -> str | None:
-        value = self.content.get(name)
-        if value is None:
-            return None
-        labels = {stage.label for stage in stages}
-        if not isinstance(value, str) or (value not in labels and not re.fullmatch(r"[0-9a-f]{64}", value)):
-            raise self._refuse(name, "the label of a stage, a statement id or null")
-        return value

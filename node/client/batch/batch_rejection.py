@@ -17,7 +17,7 @@ from ....media.files.zip_archive import ArchiveUnreadable, open_zip
 from ..base.errors import UsageError
 
 
-class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageError's attributes and message win
+class BatchRejected(UsageError, FileRejected):  # UsageError's attributes and message win
     """A folder, archive or file cannot be used as a batch of images."""
 
     code: Final = "batch-rejected"

@@ -42,6 +42,9 @@ def encrypted_records(
             raise BatchRejected(
                 f"{folder.path}: {file} has {encrypted_image_size(len(data)):,} bytes once it is encrypted, and the limit is {max_bytes:,}",
                 advice="store it as a smaller file, or have the node's setting max_image_mib raised",
+            ).with_values(
+                expected=f"at most {max_bytes:,} bytes once it is encrypted",
+                got=f"{encrypted_image_size(len(data)):,}",
             )
         names[digest] = sha256(encrypt_image(data, key))
     return Records.of(replace(record, file_hash=names[record.file_hash]) for record in folder.records)

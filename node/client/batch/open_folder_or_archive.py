@@ -28,9 +28,13 @@ def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
             yield source
         return
     if not path.is_file():
-        raise BatchRejected(f"{path} does not exist or is not a regular file", advice=f"name {EXPECTED}")
+        raise BatchRejected(
+            f"{path} does not exist or is not a regular file", advice=f"name {EXPECTED}"
+        ).with_values(expected=EXPECTED, got="nothing there")
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
     if format_of(head) is None:
-        raise BatchRejected(f"{path} is not {EXPECTED}: it is {describe_bytes(head)}")
+        raise BatchRejected(f"{path} is not {EXPECTED}: it is {describe_bytes(head)}").with_values(
+            expected=EXPECTED, got=describe_bytes(head)
+        )
     yield ListedImages([path])

@@ -100,7 +100,9 @@ async def check_compliance(
     Return the report. `AsyncNodeClient.compliance` describes the arguments.
     """
     if sample < 1:
-        raise UsageError(f"the sample must have at least one image, not {sample}")
+        raise UsageError(f"the sample must have at least one image, not {sample}").with_values(
+            expected="at least one image", got=sample
+        )
     if originals is not None and images is None:
         raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
     payload, header = await _open_batch(client, batch)

@@ -431,12 +431,12 @@ def _client_errors() -> Iterator[None]:
         raise _converted(RefusedError, error) from error
     except WatermarkImpossibleError as error:
         advice = f"{error.hint}, or pass options=MarkOptions(watermark_optional=True)"
-        raise NoWatermarkError(error.message, advice=advice) from error
+        raise NoWatermarkError(error.message, advice=advice).with_values_of(error) from error
     except AlreadyWatermarkedError as error:
         advice = error.hint.replace(
             "add --keep-other-watermark", "pass options=MarkOptions(keep_other_watermark=True)"
         )
-        raise UsageError(error.message, advice=advice) from error
+        raise UsageError(error.message, advice=advice).with_values_of(error) from error
     except MarkError as error:
         raise _converted(UsageError, error) from error
     except ImageRejected as error:
@@ -444,6 +444,4 @@ def _client_errors() -> Iterator[None]:
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
-    return kind(
-        error.message, expected=error.expected or None, got=error.got or None, advice=error.hint or None
-    )
+    return kind(error.message, advice=error.hint or None).with_values_of(error)

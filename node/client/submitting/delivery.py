@@ -189,6 +189,9 @@ class BatchDelivery:
             raise RefusedError(
                 f"the node at {self._client.api} is on network {genesis.name} ({genesis.network_id.hex()}), not on the network of this batch, {draft.network.hex()}",
                 advice="check the address and the data directory",
+            ).with_values(
+                expected=f"the network of this batch, {draft.network.hex()}",
+                got=f"{genesis.network_id.hex()} ({genesis.name})",
             )
         return draft
 
@@ -454,6 +457,9 @@ class BatchDelivery:
                 raise CheckFailedError(
                     f"the batch has {done} of {wait} confirmations after {self._timeout_seconds:g} s",
                     advice="the node still has the batch; run the same command again to keep waiting",
+                ).with_values(
+                    expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
+                    got=f"{done}, {self._update_receipt().level}",
                 )
             await pause(POLL_SECONDS)
             if not await self._is_all_held():

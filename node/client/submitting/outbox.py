@@ -213,7 +213,7 @@ def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
 def _damaged(what: str, got: str) -> CheckFailedError:
     return CheckFailedError(
         f"{what} is damaged: {got[:120]}", advice="move the folder away and submit the batch again"
-    )
+    ).with_values(expected="what submit wrote", got=got[:120])
 
 
 class Outbox:

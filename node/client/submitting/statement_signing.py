@@ -87,6 +87,9 @@ async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus
         raise RefusedError(
             f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {network_id.hex()}",
             advice="check the address and the data directory",
+        ).with_values(
+            expected=f"the network of this data directory, {network_id.hex()}",
+            got=f"{status.network_id.hex()} ({status.name})",
         )
     return status
 

@@ -134,7 +134,10 @@ async def create_checkpoint(
     wanted = tip - MARGIN_BLOCKS if height is None else height
     if not 0 <= wanted <= tip:
         block = f"block {MARGIN_BLOCKS} blocks below the tip" if height is None else f"block {height}"
-        raise UsageError(f"there is no {block}: the node's tip is at height {tip}")
+        raise UsageError(f"there is no {block}: the node's tip is at height {tip}").with_values(
+            expected=f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}",
+            got=str(tip if height is None else height),
+        )
     status = await CheckpointSigner.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
     if wait:
         status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
@@ -148,7 +151,9 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
     """
     found = checkpoint_status.chain.get(height)
     if found is None:
-        raise RefusedError(f"the node has no block {height}: its tip is at height {checkpoint_status.height}")
+        raise RefusedError(
+            f"the node has no block {height}: its tip is at height {checkpoint_status.height}"
+        ).with_values(expected=f"a chain with block {height}", got=f"a tip at {checkpoint_status.height}")
     same = votes.at(height)
     contradicts = same is not None and same.hash != found
     vote = same if contradicts else checkpoint_status.find_contradiction(votes.newest_first())
@@ -159,4 +164,7 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
     raise Contradiction(
         f"this key signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}",
         advice="see docs/checkpoints.md",
+    ).with_values(
+        expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
+        got=f"a tip at {checkpoint_status.height}" if here is None else here.hex(),
     )

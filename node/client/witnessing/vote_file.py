@@ -62,7 +62,7 @@ class Vote:
             raise CheckFailedError(
                 f"{what} is damaged: one of its lines is not a vote",
                 advice="restore the file; without it the key may contradict itself",
-            ) from error
+            ).with_values(expected="votes, one a line", got="another line") from error
 
 
 class VoteLog:
