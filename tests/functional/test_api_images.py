@@ -107,8 +107,9 @@ async def test_every_route_that_writes_refuses_a_privacy_parameter_that_it_does_
 
         for route in ROUTES:
             if route.access in given:
-                path = re.sub(r"{\w+}", "ab" * 32, route.path) + "?private=true"
-                assert await ask(route.method, path, route.access) == (400, "unknown-parameter", "private")
+                for name in ("private", "privat", "Unpubilshed", "isEncrypted", "publsh"):
+                    path = re.sub(r"{\w+}", "ab" * 32, route.path) + f"?{name}=true"
+                    assert await ask(route.method, path, route.access) == (400, "unknown-parameter", name)
         assert await ask("POST", "/v1/references?a=b", Access.WRITE) == (400, "unknown-parameter", "a")
         assert await ask("DELETE", "/v1/bans?peer=a&peer=b", Access.ADMIN) == (400, "bad-request", 2)
         assert not list(node.pool.leaves())
