@@ -21,7 +21,7 @@ from ..errors import CertificateError, MarkError, SigningError
 from .c2pa_reader import open_context, read_store
 from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
 from .signatures.finish_manifest import finish_manifest
-from .signatures.sign_command import run_sign_command, split_command
+from .signatures.sign_command import SignCommandFailedError, run_sign_command, split_command
 from .signatures.time_stamps import TimeStampAuthorities
 
 
@@ -163,7 +163,16 @@ class CommandKey:
 
     def __call__(self, data: bytes) -> bytes:
         """Return the signature of `data`. Raise MarkError if the command fails or signs with another key."""
-        output = run_sign_command(self.command, data)
+        try:
+            output = run_sign_command(self.command, data)
+        except SignCommandFailedError as error:
+            # Ed25519 cannot sign a hash in place of the message, and many devices limit the message's length.
+            if self._certificates.algorithm == "ed25519":
+                error.hint = (
+                    f"an Ed25519 key must sign all {len(data):,} bytes at once, which many HSMs and KMSs "
+                    "cannot do; if that is the cause, use a certificate with a P-256 or RSA key"
+                )
+            raise
         signature = to_cose_signature(output, data, self._certificates)
         if signature is None:
             raise CertificateError(

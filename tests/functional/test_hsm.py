@@ -1,13 +1,16 @@
 """Submitters and administrators sign with keys that stay in SoftHSM."""
 
 import pytest
+from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
+from facechain.cli.main import run
 from facechain.node.client import NodeClient, RefusedError, read_key
 from facechain.node.keys.keystore import write_key_file
 from support.api_thread import ApiThread
 from support.chain import ADMIN, make_genesis
 from support.commands import failure, output
 from support.hsm import Hsm
+from support.marking import issued, signer_files
 from support.pictures import make_picture
 from support.submitting import PAST_MS
 
@@ -44,3 +47,15 @@ def test_keys_in_the_hsm_grant_a_role_and_register_an_encrypted_batch(tmp_path, 
                 client.submit([make_picture(2).data], key=read_key(keys / "alice.pem"))
         code, line = failure(capsys, "role", "propose", "--grant", "producer", "alice", "--key", "admin")
         assert (code, "pkcs11-tool failed" in line) == (5, True)
+
+
+def test_mark_explains_why_an_ed25519_certificate_key_fails(tmp_path, monkeypatch, capsys):
+    public, command = Hsm(tmp_path / "hsm", monkeypatch).new_key(1)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
+    files = signer_files(tmp_path, issued(public=load_pem_public_key(public.read_bytes())))
+    (tmp_path / "a.png").write_bytes(make_picture(1, side=64).data)
+    limited = f"sh -c 'test $(wc -c) -le 1024 && {command}'"  # newer versions of OpenSC take longer input
+    mark = ("mark", str(tmp_path / "a.png"), "--out", str(tmp_path / "out"), "--model", "m")
+    signer = ("--certificate", str(files["certificate"]), "--sign-command", limited)
+    assert run([*mark, "--network", "ab" * 32, *signer]) == 3
+    assert "use a certificate with a P-256 or RSA key" in " ".join(capsys.readouterr().err.split())

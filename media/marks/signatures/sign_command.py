@@ -15,6 +15,10 @@ from ...system.command_lines import split_words
 COMMAND_SECONDS: Final = 60.0
 
 
+class SignCommandFailedError(SigningError):
+    """A signing command ran, but ended with an error."""
+
+
 def split_command(command: Sequence[str]) -> tuple[str, ...]:
     """Return a signing command as a program and its arguments. A single string is split as a shell would split it.
 
@@ -50,5 +54,7 @@ def run_sign_command(command: Sequence[str], data: bytes) -> bytes:
         ) from None
     if done.returncode:
         stderr = done.stderr.decode(errors="replace").strip()[:GOT_CHARACTERS_MAX] or "no message"
-        raise SigningError(f"the signing command {name} failed with exit code {done.returncode}: {stderr}")
+        raise SignCommandFailedError(
+            f"the signing command {name} failed with exit code {done.returncode}: {stderr}"
+        )
     return done.stdout
