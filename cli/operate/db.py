@@ -40,16 +40,18 @@ def db() -> None:
 def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
     """Check the store for damage. The node must be stopped.
 
-    If there is damage, the command names the first place and exits with 2.
+    If there is damage, the command names the first place and exits with 2. If --data-dir is a backup, the
+    command also checks that it was finished, and that none of its files is missing or changed.
     """
     from ...node.maintenance.errors import StoreDamage
-    from ...node.maintenance.verify import Level, verify_store
+    from ...node.maintenance.verify import Level, verify_data_dir
+    from ...node.store.backup_marker import BackupUnusable
     from ...node.store.errors import StoreCorrupt
 
     try:
         with bars() as progress:
-            report = verify_store(data_dir.store, Level(level), progress)
-    except (StoreDamage, StoreCorrupt) as damage:
+            report = verify_data_dir(data_dir, Level(level), progress)
+    except (StoreDamage, StoreCorrupt, BackupUnusable) as damage:
         if as_json:
             emit({"level": level, "damage": str(damage)}, as_json=True, lines=())
         raise
@@ -128,7 +130,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 
 
 @db.command(epilog=examples("facechain db backup --out /backup/facechain-2026-11-23"))
-@folder_option("--out", required=True, help="New folder for the backup.")
+@folder_option("--out", required=True, help="New or empty folder for the backup.")
 @maintained_data_dir_option
 @json_option
 def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
@@ -136,7 +138,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 
     The backup contains a consistent copy of the store, the image files, the list of hidden images, tokens,
     settings, the outbox and the record of your checkpoint votes. It contains no private keys. The command
-    lists what it copied and what it left out.
+    lists what it copied and what it left out. If it is interrupted, run it again: the unfinished backup is
+    recognised and replaced.
     """
     from ...node.maintenance.backups.backup import back_up
     from ...node.maintenance.unique_reader_pid import take_free_id
@@ -165,7 +168,10 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
         )
         content = {**content, "image_store": done.image_store}
     files = [{"name": item.name, "files": item.files, "bytes": item.size_bytes} for item in done.files]
-    emit({**content, "files": files, others: list(done.left_out)}, as_json=as_json, lines=facts(rows))
+    content = {**content, "files": files, others: list(done.left_out), "warnings": list(done.warnings)}
+    emit(content, as_json=as_json, lines=facts(rows))
+    for warning in done.warnings:
+        say(f"warning: {warning}")
 
 
 @db.command(
@@ -173,18 +179,25 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
+@click.option(
+    "--allow-damaged", is_flag=True, help="Restore the intact files of an unfinished or damaged backup."
+)
 @maintained_data_dir_option
 @json_option
-def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) -> None:
+def restore(*, backup: Path, replace: bool, allow_damaged: bool, data_dir: DataDir, as_json: bool) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
     Missing image files are added, and images that were hidden at the time of the backup are hidden again.
     Settings, tokens, the outbox and the record of your checkpoint votes are restored only if the data
     directory has none, since the present ones are newer.
+
+    If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
+    exits with 2.
     """
     from ...node.maintenance.backups.restore import restore as put_back
 
-    done = put_back(backup, data_dir, replace=replace)
+    with bars() as progress:
+        done = put_back(backup, data_dir, replace=replace, allow_damaged=allow_damaged, progress=progress)
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
     _emit_copy(content, done, others="kept", as_json=as_json)
 
@@ -213,6 +226,7 @@ def rollback(
     Without --refuse, the node fetches and checks these blocks again when it starts. With --refuse it never
     accepts the oldest removed block again. The administrators' decisions in that block (proposals to change
     roles, approvals and upgrade requests) are then dropped, so that the next block does not repeat them.
+    Peers that have the refused block are not banned, and switch to this node's chain when it has more work.
     """
     from ...node.maintenance.rollback import roll_back
     from ..common.hexadecimal import read_hash
@@ -223,7 +237,26 @@ def rollback(
     content = _fields(done, "height", "tip", "blocks", "statements")
     dropped = [item.hex() for item in done.dropped]
     lines = [*facts(content.items()), *(f"dropped: {item}" for item in dropped)]
-    emit({**content, "dropped": dropped}, as_json=as_json, lines=lines)
+    refused = None if done.refused is None else done.refused.hex()
+    lines += [f"refused: {refused}"] if refused else []
+    emit({**content, "dropped": dropped, "refused": refused}, as_json=as_json, lines=lines)
+    if refused:
+        _say_what_follows_a_refusal(done.height)
+    elif refuse:
+        say(f"note: block {done.height} was already the tip, so no block was refused")
+
+
+def _say_what_follows_a_refusal(height: int) -> None:
+    say(
+        f"note: this node will not follow any chain that contains the refused block {height + 1}, so it stays "
+        f"at height {height} until a producer mines another one"
+    )
+    say(
+        "note: peers that have the refused block are not banned; they switch when the new chain has more "
+        f"work, unless they have a checkpoint above height {height} or would undo more than max_reorg "
+        "blocks; in those cases their operators must run this command too"
+    )
+    say("note: if the same key mines this height again, peers list it in 'facechain peers equivocations'")
 
 
 @db.command(epilog=examples("facechain db reindex"))

@@ -72,13 +72,19 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     `user` describes the process that has the store open.
     """
     from ...node.client.base.api_tokens import ask_node
-    from ...node.maintenance.doctor_checks import examine_checkpoint, examine_uploads, good, problem, warning
+    from ...node.maintenance.doctor_checks import (
+        examine_checkpoint,
+        examine_peers,
+        examine_uploads,
+        good,
+        problem,
+    )
     from ...node.maintenance.doctor_quorum_checks import examine_decisions
     from ...node.maintenance.find_and_stop_node import api_address
     from .node_status_and_stop import status_problems
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
-        others = [await client.get(f"/v1/{name}") for name in ("peers", "proposals")]
+        others = [await client.get(f"/v1/{name}") for name in ("peers", "bans", "proposals")]
         with suppress(NotFoundError):  # release 0.1.0 lacks this route
             others.append(await client.get("/v1/checkpoints"))
         return [dict((await client.status()).content), *others]
@@ -86,7 +92,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     host, _, port = (api_address(settings.layout) or str(settings.api)).rpartition(":")
     api = f"http://{_LOOPBACK_FOR_WILDCARD.get(host, host)}:{port}"
     try:
-        status, peers, proposals, *checkpoints = ask_node(api, settings.layout, ask)
+        status, peers, bans, proposals, *checkpoints = ask_node(api, settings.layout, ask)
     except CommandError as error:
         yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
         return
@@ -98,13 +104,4 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0])
-    for peer in peers["named"]:
-        if not peer["connected"]:
-            description = f"{peer['peer']}: {peer['failures']} connection attempts failed"
-            yield warning("peer", description, "ask its operator, or add another peer")
-    if not status["peers"]:
-        yield warning(
-            "peers",
-            "none, so the node receives no blocks from the network",
-            "add one with: facechain peers add HOST:PORT",
-        )
+    yield from examine_peers(status["peers"], peers["named"], bans["bans"])

@@ -28,7 +28,7 @@ from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
 from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
-from ..index.block_store import write_connected, write_header_and_body, write_refused
+from ..index.block_store import operator_refusals, write_connected, write_header_and_body, write_refused
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
 from ..store.errors import StoreError
@@ -132,6 +132,8 @@ class ChainState(ChainReading):
         self._switch = CheckpointSwitch(self.tree, policy.max_reorg)
         self.checkpoint_height = 0
         """Height of the highest block that this node has ever accepted as final. It never undoes that block."""
+        self.refused_by_operator = frozenset[bytes]()
+        """Hashes of the blocks that count as invalid only because the operator refused them."""
         self.pruned_below = 0
         """The height below which this node has deleted (pruned) the block bodies, or 0 if it has them all."""
         self.base_height = 0
@@ -197,6 +199,7 @@ class ChainState(ChainReading):
             )
             check_tip(reader, self.tree.active, marks)
             self.schedule = StateView(reader).schedule()
+            self.refused_by_operator = operator_refusals(reader)
             self.votes.load(ChainReader(reader), StateView(reader))
         if missing_marks:
             self.store.transact(lambda writer: writer.put_many(Table.META, missing_marks))

@@ -14,7 +14,8 @@ from ...consensus.base.kv import Delta
 from ...consensus.block import Block, SealedHeader
 from ...consensus.state_transition import CheckedStatement
 from ..store.interface import Reader, Writer
-from ..store.schema import Table
+from ..store.meta_keys import REFUSED_PREFIX
+from ..store.schema import Table, height_key
 from .chain_index import (
     HEADER_FLAG_BODY,
     HEADER_FLAG_INVALID,
@@ -70,6 +71,23 @@ def write_refused(writer: Writer, block_hash: bytes, sealed: SealedHeader | None
     if row:
         writer.put(Table.HEADERS, block_hash, row + bytes([HEADER_FLAG_INVALID]))
     writer.delete(Table.BODIES, block_hash)
+
+
+def write_operator_refusal(writer: Writer, sealed: SealedHeader) -> None:
+    """Mark a block as invalid, and record that this was the operator's decision and not the result of a rule."""
+    write_refused(writer, sealed.hash, sealed)
+    writer.put(Table.META, REFUSED_PREFIX + sealed.hash, height_key(sealed.height))
+
+
+def operator_refusals(reader: Reader) -> frozenset[bytes]:
+    """Return the hashes of the blocks that the operator refused.
+
+    A rollback to a lower height deletes such a block's header, which ends the refusal.
+    """
+    rows = reader.scan(Table.META, start=REFUSED_PREFIX)
+    named = [key.removeprefix(REFUSED_PREFIX) for key, _ in rows if key.startswith(REFUSED_PREFIX)]
+    flag = bytes([HEADER_FLAG_INVALID])
+    return frozenset(item for item in named if (reader.get(Table.HEADERS, item) or b"").endswith(flag))
 
 
 def delete_blocks(writer: Writer, hashes: Iterable[bytes]) -> None:

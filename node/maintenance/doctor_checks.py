@@ -9,7 +9,7 @@ import errno
 import shlex
 import shutil
 import socket
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
@@ -163,6 +163,30 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
     if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
         return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
     return good("checkpoint", found)
+
+
+def examine_peers(
+    connected: int, named: Sequence[Mapping[str, Any]], bans: Sequence[Mapping[str, Any]]
+) -> Iterator[DoctorFinding]:
+    """Check that a running node has peers, and if it has none, whether its own bans are the cause.
+
+    `named` and `bans` are the lists of those names from `GET /v1/peers` and `GET /v1/bans`.
+    """
+    if bans and not connected:
+        reasons = join_names(sorted({str(ban["reason"]).partition(":")[0] for ban in bans}))
+        found = f"none, and this node has banned {len(bans):,} ({reasons}), so it receives no blocks"
+        cure = "list the bans with 'facechain peers bans', and lift a wrong one with 'facechain peers unban PEER'"
+        if not all(ban.get("by_operator") for ban in bans):
+            yield problem("peers", found, cure)
+            return
+        yield warning("peers", found, f"{cure}, or add another peer")
+    for peer in named:
+        if not peer["connected"]:
+            found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
+            yield warning("peer", found, "ask its operator, or add another peer")
+    if not connected and not bans:
+        found = "none, so the node receives no blocks from the network"
+        yield warning("peers", found, "add one with: facechain peers add HOST:PORT")
 
 
 def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[DoctorFinding]:

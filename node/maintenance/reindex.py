@@ -16,6 +16,7 @@ from ...consensus.params import Genesis
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..chain.active_chain import ChainState
+from ..index.block_store import operator_refusals, write_operator_refusal, write_refused
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
@@ -166,8 +167,12 @@ def _copy_rest(
     That is the headers of invalid blocks, the mempool, the peers, the bans and the highest checkpoint's
     height.
     """
+    by_operator = operator_refusals(reader)
     for sealed in refused:
-        writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([HEADER_FLAG_INVALID]))
+        if sealed.hash in by_operator:
+            write_operator_refusal(writer, sealed)
+        else:
+            write_refused(writer, sealed.hash, sealed)
     for leaf, data in reader.scan(Table.MEMPOOL):
         try:
             statement = Statement.decode(data)

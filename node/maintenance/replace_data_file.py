@@ -15,6 +15,7 @@ from typing import Final
 from ...media.files.atomic_write import sync_folder
 from ...media.system.file_access import open_descriptor, sync_descriptor
 from ...media.system.users import set_mode
+from ..store.backup_marker import release_backup
 from ..store.errors import INTACT
 from ..store.lmdb_file_check import DATA_NAME, find_damage
 from .errors import MaintenanceRefused, StoreDamage
@@ -35,6 +36,7 @@ def new_file(folder: Path) -> Iterator[Path]:
 
     If the `with` block ends without an error, the new file is checked and replaces the old one.
     """
+    release_backup(folder)
     work = folder / WORK_NAME
     if work.exists():
         shutil.rmtree(work)

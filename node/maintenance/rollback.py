@@ -23,7 +23,7 @@ from ...consensus.enums_and_permissions import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..chain.active_chain import GROUP_BLOCKS_MAX
-from ..index.block_store import delete_blocks, stored_block, write_disconnected, write_refused
+from ..index.block_store import delete_blocks, stored_block, write_disconnected, write_operator_refusal
 from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
 from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_store import LmdbStore
@@ -55,6 +55,8 @@ class Rollback:
 
     The options `drop` and `refuse` of :func:`roll_back` select them.
     """
+    refused: bytes | None = None
+    """Hash of the block that the option `refuse` marked as invalid, or None if no block was marked."""
 
 
 def roll_back(
@@ -68,10 +70,10 @@ def roll_back(
 ) -> Rollback:
     """Remove the blocks above `height` from the store in `folder`, so that block `height` becomes the tip.
 
-    `refuse` marks the first removed block as invalid, so that the node does not connect it again. It also
-    discards that block's statements that change roles or protocol rules. `force` allows removing blocks that
-    were accepted as final. `drop` lists the ids of statements to discard from the removed blocks or the
-    mempool. Raises MaintenanceRefused or StoreError.
+    `refuse` marks the first removed block as invalid, so that the node does not connect it again. Peers that
+    have the block are not punished. `refuse` also discards that block's statements that change roles or
+    protocol rules. `force` allows removing blocks that were accepted as final. `drop` lists the ids of
+    statements to discard from the removed blocks or the mempool. Raises MaintenanceRefused or StoreError.
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:
@@ -93,7 +95,8 @@ def roll_back_store(
         _check_height(reader, height, top, force=force)
         above = list(_off_chain(reader, height))
         dropped = _checked_ids(reader, range(height + 1, top + 1), drop)
-        if refuse and top > height:
+        first = reader.get(Table.ACTIVE, height_key(height + 1)) if refuse else None
+        if first is not None:
             dropped |= _decisions(reader, height + 1)
     store.transact(lambda writer: delete_blocks(writer, above))
     statements, refused = 0, height + 1 if refuse else None
@@ -108,7 +111,12 @@ def roll_back_store(
     with store.read() as reader:
         tip = ChainReader(reader).tip_hash()
     return Rollback(
-        height=height, tip=tip, blocks=top - height, statements=statements, dropped=tuple(sorted(dropped))
+        height=height,
+        tip=tip,
+        blocks=top - height,
+        statements=statements,
+        dropped=tuple(sorted(dropped)),
+        refused=first,
     )
 
 
@@ -192,7 +200,7 @@ def _disconnect(writer: Writer, *, heights: range, refused: int | None, dropped:
         statements += len(kept)
         delete_blocks(writer, (block.hash,))
         if height == refused:
-            write_refused(writer, block.hash, block.sealed)
+            write_operator_refusal(writer, block.sealed)
     return statements
 
 

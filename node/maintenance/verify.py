@@ -13,11 +13,21 @@ from typing import Final
 from ...consensus.params import Genesis
 from ..index.chain_index import TIP_KEY
 from ..index.pruned_body import PRUNED_ROWS_KEY
+from ..settings.data_dir import DataDir
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader
 from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY, WORK_PREFIX
+from ..store.meta_keys import (
+    BASE_KEY,
+    CHECKPOINT_KEY,
+    GENESIS_KEY,
+    NETWORK_KEY,
+    PRUNED_KEY,
+    REFUSED_PREFIX,
+    WORK_PREFIX,
+)
 from ..store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
+from .backups.contents import inspect_backup, is_backup
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
@@ -33,6 +43,7 @@ __all__ = [
     "Level",
     "VerifyContext",
     "VerifyReport",
+    "verify_data_dir",
     "verify_reader",
     "verify_store",
 ]
@@ -53,6 +64,24 @@ _CHECKS: Final = (
     (Level.STATE, replay_state),
 )
 """The checks of `db verify` in the order in which they run, each with the lowest level that includes it."""
+
+
+def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) -> VerifyReport:
+    """Check the store of a data directory. If the directory is a backup, first check that it is whole.
+
+    Raises BackupDamage, and the errors of `verify_store`.
+    """
+    if not is_backup(layout):
+        return verify_store(layout.store, level, progress)
+    compares_hashes = level >= Level.FILE
+    found = inspect_backup(layout.root, hashes=compares_hashes, progress=progress)
+    found.require_whole()
+    report = verify_store(layout.store, level, progress)
+    if found.files:
+        what = f"files of the backup: {'size and hash' if compares_hashes else 'size'}"
+        report.note(min(level, Level.FILE), what, found.files, found.size_bytes)
+    report.not_checked += found.not_checked
+    return report
 
 
 def verify_store(folder: Path, level: Level, progress: Progress = silent) -> VerifyReport:
@@ -115,7 +144,7 @@ def _check_tip(name: str, reader: Reader, report: VerifyReport, progress: Progre
     height = reader.count(Table.ACTIVE) - 1
     check_same("the active chain's last row", tip, reader.get(Table.ACTIVE, height_key(max(height, 0))))
     for key, value in reader.scan(Table.META):
-        if key not in META_KEYS and not key.startswith(WORK_PREFIX):
+        if key not in META_KEYS and not key.startswith((WORK_PREFIX, REFUSED_PREFIX)):
             raise StoreDamage(f"meta {key!r}", expected="a key of this schema", got=f"{len(value)} bytes")
     report.network, report.height, report.tip = genesis.network_id, height, tip
     report.pruned_below = _height(reader, PRUNED_KEY, height)

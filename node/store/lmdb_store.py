@@ -15,6 +15,7 @@ from typing import Final, TypeVar
 
 import lmdb
 
+from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock
 from .interface import Reader, Store, Writer
@@ -78,6 +79,7 @@ class LmdbStore(Store):
             raise StoreError(f"cannot create the folder {folder}: {error.strerror}") from error
         with ExitStack() as undo:
             lock = undo.enter_context(InstanceLock.acquire(folder))
+            release_backup(folder)
             try:
                 check_file(folder)
                 environment = undo.enter_context(_environment(folder, map_bytes))

@@ -26,6 +26,12 @@ WORK_PREFIX: Final = b"work-"
 
 The block's height (u64) follows the prefix. The value is the block's hash and the work (u256).
 """
+REFUSED_PREFIX: Final = b"refused-"
+"""Prefix of the database keys that name the blocks which the operator refused with `db rollback --refuse`.
+
+The block's hash follows the prefix, and the value is its height (u64). Such a block is stored as invalid,
+although it broke no rule.
+"""
 
 
 def stored_number(reader: Reader, key: bytes) -> int:

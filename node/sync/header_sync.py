@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import takewhile
 
 from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation, Temporary
 from ...consensus.block import SealedHeader
@@ -167,6 +168,7 @@ class HeaderSync:
         if state.headers_deadline is not None:
             state.clock.on_answer(self._asked(state), now)
         state.headers_deadline = None
+        headers = self._before_refused(headers)
         is_full = len(headers) == MAX_HEADERS
         work = 0
         for position, sealed in enumerate(headers):
@@ -193,6 +195,11 @@ class HeaderSync:
         return self._continue_presync(
             peer, state, state.presync, headers, now=now, now_ms=now_ms, is_full=is_full
         )
+
+    def _before_refused(self, headers: Sequence[SealedHeader]) -> Sequence[SealedHeader]:
+        """Cut off a block that the operator refused, and its descendants. The peer is not to blame for them."""
+        refused = self._chain.refused_by_operator
+        return list(takewhile(lambda item: refused.isdisjoint((item.hash, item.header.previous)), headers))
 
     def _stored_parent(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
         """Return the stored header to which the new headers in `headers` attach, or None.

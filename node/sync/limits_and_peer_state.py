@@ -51,6 +51,13 @@ class ChainPort(Protocol):
         """Lowest height at which a branch may fork from the active chain and still be followed."""
 
     @property
+    def refused_by_operator(self) -> frozenset[bytes]:
+        """Hashes of the blocks that the operator refused, although they broke no rule.
+
+        A peer that follows such a block is honest. It stays connected, so that it can learn this node's chain.
+        """
+
+    @property
     def call(self) -> PendingCheckpoint | None:
         """The block that this node is called on to switch to, because administrators have signed it as final.
 

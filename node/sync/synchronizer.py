@@ -353,8 +353,13 @@ class Synchronizer:
         actions: list[Action] = []
         for peer, state in self._peers.items():
             state.lacks = {item for item in state.lacks if not self._bodies.is_settled(item)}
-            if state.vouched is not None and state.vouched.invalid:
-                detail = f"the peer's chain contains the invalid block {state.vouched.hash.hex()}"
+            claimed = state.vouched
+            if (
+                claimed is not None
+                and claimed.invalid
+                and claimed.hash not in self._chain.refused_by_operator
+            ):
+                detail = f"the peer's chain contains the invalid block {claimed.hash.hex()}"
                 actions.append(DropPeer(peer, "invalid-chain", detail))
         first = self._bodies.forget_settled(now)
         if first is not None and first in self._peers:

@@ -65,6 +65,7 @@ class Port:
     def __init__(self) -> None:
         self.tree = BlockTree(ROOT.sealed, GENESIS.params)
         self.pruned_below = self.lowest_fork = 0
+        self.refused_by_operator = frozenset()
         self.call = None
         self._sealed: dict[bytes, SealedHeader] = {}
         self.blocks: dict[bytes, Block] = {}

@@ -73,6 +73,7 @@ class ShownChain:
         """Show `blocks`, from block 1 on, as the active chain."""
         self.tree = BlockTree(root, genesis.params)
         self.pruned_below = self.lowest_fork = 0
+        self.refused_by_operator = frozenset()
         self.votes = CheckpointVotes(genesis.params.quorum, genesis.network_id)
         self.call = None
         self._sealed = {block.hash: block.sealed for block in blocks}

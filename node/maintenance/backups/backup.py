@@ -1,8 +1,9 @@
 """Implements `db backup`, which copies a consistent snapshot of the store and the other files, even while a node runs.
 
 The backup is itself a data directory, without private keys, so every `db` command and `node start` work on
-it. The copy is checked for damage, and removed if it has any. During the copy, a running node cannot reuse
-freed space in its LMDB database, so the database file may grow.
+it. The copy is checked for damage, and removed if it has any. It is marked as unfinished before the first
+byte is copied, and as complete after the last is on disk (see `contents`). During the copy, a running node
+cannot reuse freed space in its LMDB database, so the database file may grow.
 """
 
 from __future__ import annotations
@@ -10,19 +11,35 @@ from __future__ import annotations
 import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Final
 
-from ....media.files.atomic_write import sync_folder
+from ....media.files.image_finder import join_names
+from ....media.files.temporary import is_temporary
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import DataDir
-from ...settings.run_as_data_dir_owner import access_to, current_access
+from ...settings.run_as_data_dir_owner import Access, access_to, current_access
+from ...store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
 from ...store.errors import INTACT
+from ...store.instance_lock import LOCK_NAME, InstanceLock
 from ...store.lmdb_file_check import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
 from ..errors import MaintenanceRefused, StoreDamage
 from ..open_store import ReadOnlyStore, require_store
 from ..progress import Progress, silent
 from ..replace_data_file import require_disk_space, sync_file
-from .non_store_files import Copied, files_left_out, image_store_of, save_files, size_of_files
+from .contents import SAVED_NAMES, finish_backup, inspect_backup
+from .non_store_files import (
+    CONTENTS_NAME,
+    OF_THE_VOLUME,
+    Copied,
+    files_left_out,
+    image_store_of,
+    save_files,
+    size_of_files,
+)
+
+_OTHER_NAMES: Final = (CONTENTS_NAME, *SAVED_NAMES)
+"""Everything that a backup creates beside the folder of its store."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,51 +60,88 @@ class Backup:
     """
     image_store: str | None = None
     """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
+    warnings: tuple[str, ...] = ()
+    """Sentences about what was damaged, or could not be checked."""
 
 
 def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
-    """Copy a data directory, without its private keys, to the new folder `out`.
+    """Copy a data directory, without its private keys, to the folder `out`.
+
+    `out` must be new or empty, or contain only an unfinished backup, which is replaced.
 
     Raises MaintenanceRefused (no store, `out` is not empty, no room), StoreError or StoreDamage.
     """
     size = require_store(layout.store).stat().st_size
+    marker = read_marker(layout.store)
+    if marker is not None and marker.state is not BackupState.IN_USE:
+        inspect_backup(layout.root).require_whole()  # else a backup of this backup would hide its damage
     # `reading` switches back to the user with whose rights the data directory is read.
     needed, reading = size + size_of_files(layout.root), current_access()
     with access_to(out)():
-        if out.exists() and any(out.iterdir()):
-            raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
         copy = DataDir(root=out)
+        _check_target(copy)
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
-        require_disk_space(out, needed)
-        copy.store.mkdir(mode=0o700)
-        try:
-            progress("copy", 0, size)
-            with reading():
-                genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
-                image_store = image_store_of(layout)
-                store = ReadOnlyStore.open(layout.store)
-            with store:
-                store.copy_to(copy.store)
-            if genesis is not None:
-                copy.genesis_file.write_bytes(genesis)
-            sync_file(copy.store / DATA_NAME)
-            sync_folder(copy.store)
-            sync_folder(out)
-            # After the store, so that its batches find their images.
-            files = save_files(layout.root, out, reading=reading)
-            return replace(
-                check_copy(copy),
-                files=files,
-                left_out=files_left_out(layout.root, out),
-                image_store=image_store,
-            )
-        except BaseException:
-            for path in out.iterdir():  # `out` was empty before
-                if path.is_dir():
-                    shutil.rmtree(path, ignore_errors=True)
-                else:
-                    path.unlink()
-            raise
+        copy.store.mkdir(mode=0o700, exist_ok=True)
+        with InstanceLock.acquire(copy.store):
+            _check_target(copy)  # another backup may have finished there meanwhile
+            try:
+                _clear(copy)
+                write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED))
+                require_disk_space(out, needed)
+                progress("copy", 0, size)
+                return _fill(copy, layout, reading, progress)
+            except BaseException:
+                _clear(copy)
+                shutil.rmtree(copy.store, ignore_errors=True)
+                raise
+
+
+def _check_target(copy: DataDir) -> None:
+    """Raise MaintenanceRefused unless the folder is missing or empty, or has only an unfinished backup."""
+    found = {path.name for path in copy.root.glob("*") if not is_temporary(path.name)} - OF_THE_VOLUME
+    if copy.store.is_dir() and not copy.store.is_symlink():
+        marker = read_marker(copy.store)
+        if marker is not None and marker.state is BackupState.UNFINISHED:
+            found -= {copy.store.name, *_OTHER_NAMES}
+        elif all(path.name == LOCK_NAME or is_temporary(path.name) for path in copy.store.iterdir()):
+            found -= {copy.store.name}
+    if found:
+        raise MaintenanceRefused(f"{copy.root} is not empty; choose a new or empty folder")
+
+
+def _clear(copy: DataDir) -> None:
+    """Delete what a backup has copied. Its marker stays, so that a crash leaves nothing that passes for a backup."""
+    for path in (copy.store / DATA_NAME, *(copy.root / name for name in _OTHER_NAMES)):
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)
+
+
+def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress) -> Backup:
+    """Copy the store and the other files, list them, and mark the backup as complete."""
+    with reading():
+        genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
+        image_store = image_store_of(layout)
+        store = ReadOnlyStore.open(layout.store)
+    with store:
+        store.copy_to(copy.store)
+    if genesis is not None:
+        copy.genesis_file.write_bytes(genesis)
+    sync_file(copy.store / DATA_NAME)
+    # After the store, so that its batches find their images.
+    files = save_files(layout.root, copy.root, reading=reading)
+    done = replace(
+        check_copy(copy),
+        files=files,
+        left_out=files_left_out(layout.root, copy.root),
+        image_store=image_store,
+    )
+    damaged = finish_backup(copy.root, image_store, progress)
+    if not damaged:
+        return done
+    note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"
+    return replace(done, warnings=(f"{note}: {join_names(damaged)}",))
 
 
 def check_copy(copy: DataDir) -> Backup:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -55,10 +55,18 @@ ITEMS: Final = (
 _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
 
-_NOT_LISTED: Final = frozenset({"store", "genesis.json", "links", "node.json"})
+CONTENTS_NAME: Final = "backup-contents.jsonl"
+"""Name of the file in which a backup lists its other files."""
+
+OF_THE_VOLUME: Final = frozenset(
+    {"lost+found", ".snapshot", ".zfs", ".fseventsd", ".Spotlight-V100", ".Trashes"}
+)
+"""Folders that a file system keeps at the top of a volume. They are neither copied nor deleted."""
+
+_NOT_LISTED: Final = OF_THE_VOLUME | {"store", "genesis.json", "links", "node.json", CONTENTS_NAME}
 """Files and folders about which a backup does not warn that it skipped them.
 
-They are either copied in a separate step, or recreated by the node.
+They are copied in a separate step, recreated by the node, or not the node's.
 """
 
 
@@ -75,7 +83,7 @@ def size_of_files(root: Path) -> int:
     """Return the total size in bytes of the files that a backup copies besides the store."""
     total = 0
     for item in ITEMS:
-        for file in _files(root / item.name):
+        for file in files_in(root / item.name):
             with suppress(FileNotFoundError):
                 total += file.stat().st_size
     return total
@@ -100,7 +108,7 @@ def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
     known = _NOT_LISTED | {item.name for item in ITEMS}
     others = (path for path in root.iterdir() if path.name not in known and not path.samefile(backup))
     others = (path for path in others if not path.name.startswith(DataDir(root=root).bucket_index.name))
-    return tuple(sorted(path.name for path in others if next(_files(path), None) is not None))
+    return tuple(sorted(path.name for path in others if _has_files(path)))
 
 
 def image_store_of(layout: DataDir) -> str | None:
@@ -122,51 +130,89 @@ def image_store_of(layout: DataDir) -> str | None:
 
 
 def restore_files(
-    backup: Path, root: Path, *, reading: Access = nullcontext
+    backup: Path, root: Path, *, reading: Access = nullcontext, skip: Container[Path] = ()
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
     """Copy a backup's files into the data directory `root`, without overwriting any.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
-    `reading` gives the rights with which the backup is read.
+    `reading` gives the rights with which the backup is read. The backup's files in `skip` are not copied.
     """
     copied, kept = [], []
     for item in ITEMS:
         source, target = backup / (item.saved_as or item.name), root / item.name
         with reading():
-            if not source.exists():
+            if not source.exists() or source in skip:
                 continue
         if item.is_merged:
-            copied.append(_copy(item, source, target, reading))
+            copied.append(_copy(item, source, target, reading, skip=skip))
         elif target.exists():
             kept.append(item.name)
         else:  # restore atomically, or a second attempt would keep a partial copy
             with temporary_folder(root) as scratch:
-                copied.append(_copy(item, source, scratch / item.name, reading))
+                copied.append(_copy(item, source, scratch / item.name, reading, skip=skip))
                 (scratch / item.name).rename(target)
     sync_everything()
     return tuple(copied), tuple(kept)
 
 
-def _files(path: Path) -> Iterator[Path]:
+def files_in(path: Path) -> Iterator[Path]:
+    """Yield the files at or below `path`. Raises OSError for a folder that cannot be read."""
     if path.is_file():
         yield path
-    for folder, _, names in os.walk(path):
+    for folder, names in _walk(path):
         yield from (Path(folder, name) for name in names)
 
 
-def _copy(item: BackupItem, source: Path, target: Path, reading: Access, *, in_use: bool = False) -> Copied:
+def _walk(path: Path) -> Iterator[tuple[str, list[str]]]:
+    """Yield each folder at or below `path` with the names of its files. Links to folders are followed."""
+
+    def on_error(error: OSError) -> None:
+        # A running node may remove a folder meanwhile, and `path` may be a file.
+        if not isinstance(error, FileNotFoundError | NotADirectoryError):
+            raise error
+
+    for folder, below, names in os.walk(path, onerror=on_error, followlinks=True):
+        below[:] = [
+            name for name in below if name not in OF_THE_VOLUME and not _leads_back(Path(folder, name))
+        ]
+        yield folder, names
+
+
+def _leads_back(folder: Path) -> bool:
+    """Return whether `folder` is a link to a folder above it, which could be followed without end."""
+    return folder.is_symlink() and any(
+        item.resolve().is_relative_to(folder.resolve()) for item in folder.parents
+    )
+
+
+def _has_files(path: Path) -> bool:
+    try:
+        return next(files_in(path), None) is not None
+    except OSError:
+        return True
+
+
+def _copy(
+    item: BackupItem,
+    source: Path,
+    target: Path,
+    reading: Access,
+    *,
+    in_use: bool = False,
+    skip: Container[Path] = (),
+) -> Copied:
     """Copy the files in `source` that `target` lacks, with their permissions and modification times.
 
     `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.
     """
     files = size_bytes = 0
     with reading():
-        folders, paths = [folder for folder, _, _ in os.walk(source)], list(map(str, _files(source)))
+        folders, paths = [folder for folder, _ in _walk(source)], list(map(str, files_in(source)))
     for folder in folders:
         (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)
     for file in map(Path, paths):
         copy = target / file.relative_to(source)
-        if copy.exists() or is_temporary(str(file.relative_to(source))):
+        if file in skip or copy.exists() or is_temporary(str(file.relative_to(source))):
             continue
         if in_use and file.suffix in _DATABASE_PARTS:
             continue

@@ -9,6 +9,7 @@ import dataclasses
 import shutil
 from pathlib import Path
 
+from ....media.files.atomic_write import write_file
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
 from ...settings.run_as_data_dir_owner import access_to
@@ -16,22 +17,36 @@ from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
 from ..open_store import require_store
+from ..progress import Progress, silent
 from ..replace_data_file import new_file
 from .backup import Backup, check_copy
+from .contents import BackupDamage, inspect_backup
 from .non_store_files import restore_files
 
 
-def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
+def restore(
+    backup: Path, layout: DataDir, *, replace: bool, allow_damaged: bool = False, progress: Progress = silent
+) -> Backup:
     """Restore a backup into a data directory. An existing store is overwritten only with `replace`.
 
-    Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError or
-    StoreDamage.
+    With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
+    must still be intact.
+
+    Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError,
+    BackupDamage or StoreDamage.
     """
     source = DataDir(root=backup)
     reading = access_to(backup)
     with reading():
+        found = inspect_backup(backup, progress=progress)
+        if not allow_damaged:
+            found.require_whole()
+        skip = {backup / name for name in found.faults}
+        if source.store / DATA_NAME in skip:
+            raise BackupDamage(backup, found.describe_faults(), has_store=False)
         require_store(source.store)
-        genesis = source.genesis_file.read_bytes() if source.genesis_file.exists() else None
+        has_genesis = source.genesis_file.exists() and source.genesis_file not in skip
+        genesis = source.genesis_file.read_bytes() if has_genesis else None
     layout.create()
     if genesis is not None and layout.genesis_file.exists():
         with reading():
@@ -48,9 +63,12 @@ def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
         data = (source.store / DATA_NAME).open("rb")
     with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
         # First, so that no node starts on the store without its list of hidden images.
-        files, kept = restore_files(backup, layout.root, reading=reading)
+        files, kept = restore_files(backup, layout.root, reading=reading, skip=skip)
+        if genesis is not None and not layout.genesis_file.exists():
+            write_file(layout.genesis_file, genesis)
         with (work / DATA_NAME).open("wb") as copy:
             shutil.copyfileobj(data, copy)
-    if genesis is not None and not layout.genesis_file.exists():
-        layout.genesis_file.write_bytes(genesis)
-    return dataclasses.replace(check_copy(layout), files=files, left_out=kept)
+    warnings = [f"not checked: {item}" for item in found.not_checked]
+    if not found.is_whole:
+        warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
+    return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))

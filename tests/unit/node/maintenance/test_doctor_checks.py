@@ -127,3 +127,16 @@ def test_a_store_on_a_network_share_is_found(
     monkeypatch.setattr(psutil, "PROCFS_PATH", str(tmp_path))
     expected = (CheckSeverity.WARNING, f"the store is on a network share ({kind.removeprefix('fuse.')})")
     assert bad(config).get("file system", ())[:2] == (expected if is_share else ())
+
+
+def test_a_node_that_has_banned_all_its_peers_is_found() -> None:
+    named = [{"peer": "127.0.0.1:1", "connected": False, "failures": 2}]
+    ban = {"reason": "bad-prevblk: the previous block is invalid", "by_operator": False}
+    (found,) = doctor_checks.examine_peers(0, named, [ban])
+    assert found.state is CheckSeverity.PROBLEM
+    assert "banned 1 (bad-prevblk)" in found.found
+    assert "peers unban" in found.cure
+    (own,) = doctor_checks.examine_peers(0, [], [ban | {"by_operator": True}])
+    assert (own.state, "peers unban" in own.cure) == (CheckSeverity.WARNING, True)
+    assert [item.name for item in doctor_checks.examine_peers(0, named, [])] == ["peer", "peers"]
+    assert not list(doctor_checks.examine_peers(1, [], [ban]))

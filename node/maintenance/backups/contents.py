@@ -1,0 +1,191 @@
+"""Writes a backup's list of contents, and checks a backup against it.
+
+The list has one JSON object per line. The first names the format and the S3 bucket that the backup does not
+include. Each of the others has the `path`, `bytes` and `sha256` of one file. The hash of the list itself is
+in the backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and
+permissions are not compared, so a backup can be moved or copied.
+
+Releases up to 0.4.0 wrote neither file. In their backups only the images can be checked, which are named by
+their hashes.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+from ....media.files.atomic_write import staged, sync_folder
+from ....media.files.image_finder import join_names
+from ...settings.data_dir import DataDir
+from ...store.backup_marker import FORMAT, MARKER_NAME, BackupMarker, BackupState, read_marker, write_marker
+from ...store.errors import INTACT
+from ...store.lmdb_file_check import DATA_NAME
+from ..errors import StoreDamage
+from ..progress import Progress, silent, with_progress
+from .non_store_files import CONTENTS_NAME, ITEMS, files_in
+
+SAVED_NAMES: Final = ("genesis.json", *(item.saved_as or item.name for item in ITEMS))
+"""The files and folders that a backup's list covers, besides the store's data file."""
+
+_DATA_FILE: Final = f"store/{DATA_NAME}"
+_IMAGE: Final = re.compile(r"objects/(?:.+/)?([0-9a-f]{64})")
+_READ_BYTES: Final = 1 << 20
+
+
+class BackupDamage(StoreDamage):
+    """A backup is unfinished, or its files are not those that were saved."""
+
+    code = "backup-damage"
+
+    def __init__(self, root: Path, faults: str, *, has_store: bool = True) -> None:
+        """Describe the `faults` of the backup in `root`. Without an intact store, nothing can be restored from it."""
+        super().__init__(f"the backup {root}", expected=INTACT, got=faults)
+        self._has_store = has_store
+
+    def diagnostics(self) -> str:
+        """Return the code, the message and the advice on one line."""
+        rest = ", or restore its intact files with 'facechain db restore --allow-damaged'"
+        return f"{self.code}: {self}; use another backup{rest if self._has_store else ''}"
+
+
+@dataclass(slots=True, kw_only=True)
+class Inspection:
+    """The result of checking the files of a backup."""
+
+    root: Path
+    is_unfinished: bool = False
+    faults: dict[str, str] = field(default_factory=dict)
+    """What is wrong with each missing or damaged file, by its path in the backup."""
+    files: int = 0
+    """Number of files that were checked."""
+    size_bytes: int = 0
+    not_checked: list[str] = field(default_factory=list)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether nothing was found to be wrong."""
+        return not self.is_unfinished and not self.faults
+
+    def describe_faults(self) -> str:
+        """Return a clause that says what is wrong, and names the first few files."""
+        if self.is_unfinished:
+            return "it is unfinished ('db backup' was interrupted, or is still running)"
+        return join_names([f"{name} {fault}" for name, fault in self.faults.items()])
+
+    def require_whole(self) -> None:
+        """Raise BackupDamage if anything is wrong."""
+        if not self.is_whole:
+            raise BackupDamage(self.root, self.describe_faults(), has_store=_DATA_FILE not in self.faults)
+
+
+def finish_backup(root: Path, image_store: str | None, progress: Progress = silent) -> list[str]:
+    """List the files of the backup in `root`, which must be on disk already, and mark it as complete.
+
+    Returns the paths of the images that do not have the hash by which they are named.
+    """
+    names, damaged = list(_saved_files(root)), []
+    with staged(root / CONTENTS_NAME) as temporary:
+        temporary.touch(mode=0o600)
+        with temporary.open("w", encoding="ascii", newline="\n") as lines:
+            print(json.dumps({"format": FORMAT, "image_store": image_store}), file=lines)
+            for name in with_progress(names, progress, "list", len(names)):
+                digest = _sha256(root / name)
+                entry = {"path": name, "bytes": (root / name).stat().st_size, "sha256": digest}
+                print(json.dumps(entry), file=lines)
+                if (image := _IMAGE.fullmatch(name)) and image[1] != digest:
+                    damaged.append(name)
+    sync_folder(root)
+    marker = BackupMarker(state=BackupState.COMPLETE, contents_sha256=_sha256(root / CONTENTS_NAME))
+    write_marker(DataDir(root=root).store, marker)
+    return damaged
+
+
+def is_backup(layout: DataDir) -> bool:
+    """Return whether a folder is a backup of any release, and not a data directory that a node has used."""
+    marker = read_marker(layout.store)
+    if marker is not None:
+        return marker.state is not BackupState.IN_USE
+    # Every data directory has a folder for keys, and no backup has.
+    return not layout.keys.exists()
+
+
+def inspect_backup(root: Path, *, hashes: bool = True, progress: Progress = silent) -> Inspection:
+    """Check the files of the backup in `root`. Without `hashes`, only their sizes are compared.
+
+    Raises BackupUnusable if its marker cannot be read, and OSError if this user may not read a file.
+    """
+    found, contents = Inspection(root=root), root / CONTENTS_NAME
+    marker = read_marker(DataDir(root=root).store)
+    if marker is None:
+        if contents.exists():
+            found.faults[f"store/{MARKER_NAME}"] = "is missing"
+    elif marker.state is BackupState.UNFINISHED:
+        found.is_unfinished = True
+    elif marker.state is BackupState.COMPLETE:
+        if fault := _fault_of(contents, sha256=marker.contents_sha256 or ""):
+            found.faults[CONTENTS_NAME] = fault
+        else:
+            _compare_with_list(found, hashes=hashes, progress=progress)
+            return found
+    found.not_checked.append("whether files are missing, because the folder has no valid list of contents")
+    names = list(_saved_files(root)) if hashes else []
+    for name in with_progress(names, progress, "files", len(names)):
+        if image := _IMAGE.fullmatch(name):
+            _check_file(found, name, sha256=image[1])
+    return found
+
+
+def _compare_with_list(found: Inspection, *, hashes: bool, progress: Progress) -> None:
+    unlisted = set(_saved_files(found.root))
+    with (found.root / CONTENTS_NAME).open("rb") as lines:
+        image_store = json.loads(next(lines))["image_store"]
+        for entry in with_progress(map(json.loads, lines), progress, "files", len(unlisted)):
+            unlisted.discard(entry["path"])
+            sha256 = entry["sha256"] if hashes else None
+            _check_file(found, entry["path"], size_bytes=entry["bytes"], sha256=sha256)
+    if unlisted:
+        found.not_checked.append(f"files that were added to the backup: {join_names(sorted(unlisted))}")
+    if image_store:
+        found.not_checked.append(f"the uploaded images in {image_store}, which are not part of the backup")
+
+
+def _check_file(found: Inspection, name: str, *, sha256: str | None, size_bytes: int | None = None) -> None:
+    path = found.root / name
+    if fault := _fault_of(path, sha256=sha256, size_bytes=size_bytes):
+        found.faults[name] = fault
+    else:
+        found.files += 1
+        found.size_bytes += path.stat().st_size if size_bytes is None else size_bytes
+
+
+def _fault_of(path: Path, *, sha256: str | None, size_bytes: int | None = None) -> str | None:
+    """Say how a file differs from the size and hash that are given, or return None if it does not."""
+    try:
+        if size_bytes is not None and (size := path.stat().st_size) != size_bytes:
+            return f"has {size:,} bytes instead of {size_bytes:,}"
+        return None if sha256 is None or _sha256(path) == sha256 else "has changed"
+    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+        return "is missing"
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return "cannot be read from the disk"
+
+
+def _saved_files(root: Path) -> Iterator[str]:
+    for name in (_DATA_FILE, *SAVED_NAMES):
+        yield from (path.relative_to(root).as_posix() for path in files_in(root / name))
+
+
+def _sha256(path: Path) -> str:
+    digest = hashlib.sha256()
+    with path.open("rb", buffering=0) as file:
+        while chunk := file.read(_READ_BYTES):
+            digest.update(chunk)
+    return digest.hexdigest()
