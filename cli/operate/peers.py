@@ -13,7 +13,7 @@ import click
 
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from ..common.output import columns, emit, say
-from ..errors import UsageError
+from ..errors import RefusedError, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -70,6 +70,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
 @json_option
 def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Add a peer that the node stays connected to, also after a restart."""
+    _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
     emit(
         answer,
@@ -88,6 +89,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 
     A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
     """
+    _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} was removed"])
 
@@ -117,6 +119,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 
     Anybody can make a new node key, so ban the address or network to keep somebody out for good.
     """
+    _check_peer(peer, is_endpoint=False)
     content: dict[str, object] = {"peer": peer, "seconds": _seconds(duration)}
     if reason is not None:
         content["reason"] = reason
@@ -131,6 +134,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 @json_option
 def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Lift a ban. Give PEER as `facechain peers bans` shows it."""
+    _check_peer(peer, is_endpoint=False)
     answer = _call_api(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is no longer banned"])
 
@@ -178,6 +182,19 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         say("no equivocations: no key has signed two conflicting blocks or statements")
         return
     emit(answer, as_json=as_json, lines=columns(("KEY", "WHERE", "FIRST", "SECOND", "SEEN"), rows))
+
+
+def _check_peer(text: str, *, is_endpoint: bool) -> None:
+    """Refuse what the node would refuse, with the same exit code, but name the mistake."""
+    from ...node.settings.value_types import ENDPOINT, PATTERN
+
+    kind = ENDPOINT if is_endpoint else PATTERN
+    try:
+        kind.read(text)
+    except ValueError:
+        raise RefusedError(
+            f"the peer must be {kind.expected}, not {text[:80]!r}", advice=kind.fault(text) or None
+        ) from None
 
 
 def _call_api(

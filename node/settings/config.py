@@ -13,8 +13,10 @@ import dataclasses
 import difflib
 import json
 import os
+import re
 import textwrap
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
@@ -374,7 +376,11 @@ def _from_file(path: Path, *, is_root_command: bool) -> dict[str, Any]:
     except (ValueError, RecursionError) as error:
         # Besides TOMLDecodeError, this catches a number of 5,000 digits, or 1,000 nested brackets.
         raise SettingsError(f"{path} is not valid TOML: {error}") from error
-    for key in table:
+    for key, value in table.items():
+        if isinstance(value, dict):
+            raise SettingsError(
+                f"{path}: the file has no sections; remove the heading [{truncate(key, GOT_CHARACTERS_MAX)}]"
+            )
         _check_known(key, str(path), SETTINGS)
     if is_root_command and owner and table.get("mark_sign_command"):
         raise SettingsError(
@@ -391,8 +397,32 @@ def _read(key: str, value: object, place: str, base: Path, *, is_text: bool) -> 
     try:
         result = kind.read(kind.text(value) if is_text and isinstance(value, str) else value)
     except (ValueError, RuntimeError) as error:  # RuntimeError: a home directory (~user) that does not exist
-        raise SettingsError(f"{place} must be {kind.expected}, not {_shown(value)}") from error
+        raise SettingsError(_refusal(kind, value, place, is_text=is_text)) from error
     return (base / result).absolute() if isinstance(result, Path) else result
+
+
+def _refusal(kind: SettingType, value: object, place: str, *, is_text: bool) -> str:
+    """Say why `value` is not of type `kind`. Of a list, name the first invalid item."""
+    items = kind.text(value) if kind.item and is_text and isinstance(value, str) else value
+    if kind.item and isinstance(items, list | tuple):
+        for item in items:
+            try:
+                kind.item.read(item)
+            except ValueError:
+                if isinstance(item, str) and re.search(r"[^\s,;][\s,;]+[^\s,;]", item):
+                    how = (
+                        "separate them with commas"
+                        if is_text
+                        else "give each its own quotes, with commas between"
+                    )
+                    return f"{place}: {_shown(item)} is several items in one; {how}"
+                return _refusal(kind.item, item, f"{place}: each item", is_text=is_text)
+    fault = kind.fault(value) if isinstance(value, str) else ""
+    if not fault and not is_text and isinstance(value, str) and kind.text is not str:
+        with suppress(ValueError):
+            fault = f"write {_toml(kind.read(kind.text(value)))}, without quotes"
+    advice = f"; {truncate(fault, 2 * GOT_CHARACTERS_MAX)}" if fault else ""
+    return f"{place} must be {kind.expected}, not {_shown(value)}{advice}"
 
 
 def _check_known(key: str, place: str, known: Mapping[str, object]) -> None:

@@ -31,6 +31,7 @@ from ...consensus.params import (
     version_of_draft,
 )
 from ...media.files.atomic_write import write_file
+from ...media.files.text_decoding import json_advice
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"
@@ -316,7 +317,8 @@ def _parse(text: str) -> object:
     try:
         return json.loads(text, object_pairs_hook=_unique, parse_constant=_no_number)
     except (ValueError, RecursionError) as error:
-        raise DecodeError("genesis", expected="JSON", got=str(error)) from None
+        advice = json_advice(error) if isinstance(error, json.JSONDecodeError) else ""
+        raise DecodeError("genesis", expected="JSON", got=f"{error}{advice}") from None
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -1,35 +1,34 @@
-"""Decodes hand-edited text and TOML files, whatever line endings and byte-order mark the editor used.
-
-Windows editors put a byte-order mark before UTF-8, and save "Unicode" as UTF-16 with one.
-"""
+"""Parses hand-edited TOML files, and names the usual causes of their syntax errors."""
 
 from __future__ import annotations
 
-import codecs
 import re
 import tomllib
-import unicodedata
 from typing import Any, Final
 
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
+from ...media.files.text_decoding import decode_text, look_alike_advice, unreadable_byte
+
+__all__ = ("decode_text", "read_toml", "unreadable_byte")
+
+_LINE: Final = re.compile(r"\(at line (\d+), column \d+\)$")
+_LINE_CHARACTERS_MAX: Final = 300
+"""Only so much of a line is searched for a cause, which keeps the search quick in any file."""
+_CAUSES: Final = (
+    (
+        re.compile(r'"[^"]*\\'),
+        "a backslash has a special meaning in double quotes, so put a path in single quotes, or write it with /",
+    ),
+    (
+        re.compile(r"=\s*(?:True|False|TRUE|FALSE|(?i:yes|no|on|off))\s*(?:#|$)"),
+        "write true or false, in lower case",
+    ),
+    (
+        re.compile(r"""^[^=]*=\s*\[?\s*(?!true\b|false\b)(?:[A-Za-z/~]|[\d.]+[:/])[^"']*$"""),
+        "put text in quotes",
+    ),
+    (re.compile(r"^\s*[\w-]+\s*:"), "write NAME = VALUE"),
 )
-_LOOK_ALIKE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u3000\u2018-\u201f]")
-"""Matches the special spaces and quotation marks that web pages and word processors substitute for ASCII ones."""
-
-
-def unreadable_byte(error: UnicodeDecodeError) -> str:
-    """Describe a decoding error for the user: the offending byte, its line, and what to do."""
-    line = error.object.count(b"\n", 0, error.start) + 1
-    return f"byte 0x{error.object[error.start]:02x} in line {line}; save it as UTF-8"
-
-
-def decode_text(data: bytes) -> str:
-    """Decode UTF-8, or UTF-16 with a byte-order mark, and normalise line endings. Raises UnicodeDecodeError."""
-    encoding = next((name for mark, name in _MARKS if data.startswith(mark)), "utf-8")
-    return data.decode(encoding).replace("\r\n", "\n").replace("\r", "\n")
+"""Patterns of a line that TOML refuses, each with the advice for it. The first match applies."""
 
 
 def read_toml(data: bytes) -> dict[str, Any]:
@@ -37,18 +36,25 @@ def read_toml(data: bytes) -> dict[str, Any]:
 
     Raises:
         UnicodeDecodeError: the file has an unsupported encoding.
-        ValueError: the TOML is invalid. The message points out any look-alike character, such as a curly
-            quote.
+        ValueError: the TOML is invalid. The message points out a common cause, such as a curly quote or a
+            Windows path.
         RecursionError: the TOML is nested too deeply.
     """
     text = decode_text(data)
     try:
         return tomllib.loads(text)
     except ValueError as error:
-        odd = _LOOK_ALIKE.search(text)
-        if odd is None:
+        advice = _advice_for_line(text, error) or look_alike_advice(text)
+        if not advice:
             raise
-        line = text.count("\n", 0, odd.start()) + 1
-        raise ValueError(
-            f"{error}; replace the {unicodedata.name(odd[0])} in line {line} with a plain character"
-        ) from error
+        raise ValueError(f"{error}{advice}") from error
+
+
+def _advice_for_line(text: str, error: ValueError) -> str:
+    place = _LINE.search(str(error))
+    if place is None or str(error).startswith("Cannot "):  # a repeated key or table, whatever its value
+        return ""
+    line = text.split("\n")[int(place[1]) - 1][:_LINE_CHARACTERS_MAX]
+    if look_alike_advice(line):
+        return look_alike_advice(text, int(place[1]))
+    return next((f"; {advice}" for pattern, advice in _CAUSES if pattern.search(line)), "")

@@ -1,14 +1,16 @@
 """Defines the value types of settings, and how each is parsed from TOML or text, validated and written back.
 
 A parser raises `ValueError` for an invalid value, and `config` turns that into a message with
-`SettingType.expected`.
+`SettingType.expected` and `SettingType.fault`.
 """
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from pathlib import Path
@@ -105,12 +107,15 @@ class SettingType:
 
     `read` validates a value from the TOML file. `text` turns an environment variable into such a value.
     `write` converts a setting back to TOML. `expected` describes the valid values, for error messages.
+    `fault` returns the likely mistake in an invalid text, or "". `item` is the type of a list's elements.
     """
 
     expected: str
     read: Callable[[Any], Any]
     text: Callable[[str], Any] = str
     write: Callable[[Any], Any] = str
+    fault: Callable[[str], str] = lambda _text: ""
+    item: SettingType | None = None
 
 
 def whole(low: int, high: int) -> SettingType:
@@ -135,13 +140,15 @@ def choice(*names: str) -> SettingType:
     return SettingType(expected=f"one of {', '.join(names)}", read=read)
 
 
-def parsed(expected: str, parse: Callable[[str], Any]) -> SettingType:
+def parsed(
+    expected: str, parse: Callable[[str], Any], fault: Callable[[str], str] = lambda _text: ""
+) -> SettingType:
     """Return a setting type whose values are strings, parsed by `parse` and written by `str`."""
-    return SettingType(expected=expected, read=lambda value: parse(_string(value)))
+    return SettingType(expected=expected, read=lambda value: parse(_string(value)), fault=fault)
 
 
 def listed(item: SettingType) -> SettingType:
-    """Return the setting type for lists of `item`. In an environment variable, commas separate the elements."""
+    """Return the setting type for lists of `item`. In an option or variable, commas or whitespace separate them."""
 
     def read(value: object) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
@@ -151,9 +158,51 @@ def listed(item: SettingType) -> SettingType:
     return SettingType(
         expected=f"a list, each {item.expected}",
         read=read,
-        text=lambda text: [part.strip() for part in text.split(",") if part.strip()],
+        text=_parts,
         write=lambda values: [item.write(value) for value in values],
+        fault=lambda text: f"write {json.dumps(_parts(text))}",
+        item=item,
     )
+
+
+def _parts(text: str) -> list[str]:
+    return text.replace(",", " ").split()
+
+
+def _endpoint_fault(text: str) -> str:
+    scheme, slashes, _ = text.partition("://")
+    host, colon, port = text.strip().rpartition(":")
+    if slashes:
+        return f"leave out {scheme}:// and any path"
+    if port.isdigit() and not host:
+        return f"it has no host, as in 127.0.0.1:{port}"
+    if ":" in host and not host.startswith("["):
+        return "an IPv6 address needs brackets and a port, as in [2001:db8::1]:7440"
+    if not colon or not port or port.endswith("]"):
+        return "it has no port"
+    if not re.fullmatch("[0-9]{1,5}", port) or int(port) > PORT_MAX:
+        return f"the port must be a number up to {PORT_MAX}"
+    return "the host is neither a name nor an address"
+
+
+def _pattern_fault(text: str) -> str:
+    given = text.strip()
+    with suppress(ValueError):
+        return f"write {ip_network(given, strict=False)} for the network, or {given.partition('/')[0]} for one address"
+    with suppress(ValueError):
+        return f"write {ip_address(Endpoint.parse(given).host)}, without the port"
+    if _HEX.fullmatch(given):
+        return f"it has {len(given)} digits"
+    if "*" in given:
+        return "write a network as in 10.0.0.0/8"
+    return "host names cannot be used here" if re.search("[g-zG-Z]", given) else ""
+
+
+def _origin_fault(text: str) -> str:
+    with suppress(ValueError):
+        parts = urlsplit(text.lower() if "://" in text else f"https://{text.lower()}")
+        return f"write {_origin(f'{parts.scheme}://{parts.netloc}')}" if parts.netloc else ""
+    return ""
 
 
 def _string(value: object) -> str:
@@ -241,10 +290,12 @@ def _exact_hex(text: str, size: int) -> bytes:
 FLAG: Final = SettingType(expected="true or false", read=_flag, text=_flag_from_text, write=bool)
 PATH: Final = SettingType(expected="a path", read=_path)
 KEY: Final = parsed("a name of letters, digits, '-', '_' and '.', or the absolute path of a key file", _key)
-ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse)
+ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse, _endpoint_fault)
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
-PATTERN: Final = parsed("an address, a network or a node key of 64 hex digits", PeerPattern.parse)
-ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin)
+PATTERN: Final = parsed(
+    "an address, a network or a node key of 64 hex digits", PeerPattern.parse, _pattern_fault
+)
+ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin, _origin_fault)
 URL: Final = parsed("an http or https URL", _web_address)
 URLS: Final = parsed(
     "an http or https URL, or several separated by spaces",

@@ -80,11 +80,11 @@ def test_a_peer_is_named_banned_pardoned_and_removed_on_a_running_node(network: 
 
 def test_commands_say_what_is_wrong(network: NetworkRecord, silent: str) -> None:
     with make_node(network, 1, listen="127.0.0.11:0") as node:
-        assert "HOST:PORT" in peers(node, "add", "nonsense", code=5)
+        assert "HOST:PORT, not 'nonsense'; it has no port" in peers(node, "add", "nonsense", code=5)
         assert "peer-not-found" in peers(node, "remove", "192.0.2.1:1", code=1)
         assert "ban-not-found" in peers(node, "unban", "192.0.2.1", code=1)
         assert "a number followed by s, m, h or d" in peers(node, "ban", "192.0.2.1", "--for", "soon", code=3)
-        assert "node key" in peers(node, "ban", "192.0.2.1/8", code=5)
+        assert "write 192.0.0.0/8" in peers(node, "ban", "192.0.2.1/8", code=5)
         (node.data_dir / "admin-token").rename(node.data_dir / "moved")
         error = peers(node, "ban", "192.0.2.1", code=5)
         assert "admin-token-required" in error
