@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from ..common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
 from ..common.options import (
@@ -18,10 +19,10 @@ from ..common.options import (
 )
 from ..common.output import columns, emit, facts, say
 from ..common.submit_statement import Signing, statement_options
-from ..errors import RefusedError
+from ..errors import RefusedError, UsageError
 
 if TYPE_CHECKING:
-    from ...node.keys.keystore import KeyInfo
+    from ...node.keys.keystore import KeyInfo, Keystore
     from ...node.settings.data_dir import DataDir
 
 NAME_ARGUMENT = click.argument("name")
@@ -112,12 +113,14 @@ def show(name: str, *, data_dir: DataDir, as_json: bool) -> None:
 @key.command(
     epilog=examples(
         "facechain key export alice --out /media/safe/alice.pem",
+        "facechain key export alice --out alice.pem --check",
         "facechain key export alice --out alice.pem --new-passphrase",
     )
 )
 @NAME_ARGUMENT
 @path_option("--out", required=True, help="File to write; must not exist.")
 @passphrase_file_option
+@click.option("--check", is_flag=True, help="Ask for the key's passphrase, and refuse a wrong one.")
 @click.option(
     "--new-passphrase", is_flag=True, help="Encrypt the copy under another passphrase, asked for twice."
 )
@@ -133,6 +136,7 @@ def export(
     *,
     out: Path,
     passphrase_file: Path | None,
+    check: bool = False,
     new_passphrase: bool,
     new_passphrase_file: Path | None,
     data_dir: DataDir,
@@ -141,7 +145,7 @@ def export(
     """Copy a key to an encrypted file (PKCS#8 PEM, mode 0600).
 
     The copy keeps the key's passphrase unless you choose a new one. If the key is not encrypted, you must
-    choose a passphrase for the copy.
+    choose a passphrase for the copy. The command says whether it checked the passphrase.
     """
     from ...node.keys.keystore import Keystore, inspect_key_file, write_key_file
 
@@ -154,12 +158,38 @@ def export(
             advice="back it up with the tools of its HSM or KMS",
         )
     if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
+        source = click.get_current_context().get_parameter_source("passphrase_file")
+        is_required = check or source is ParameterSource.COMMANDLINE
+        outcome = _check_passphrase(
+            keystore, name, Passphrases(file=passphrase_file), is_required=is_required
+        )
         keystore.export(name, out)
     else:
         opened = keystore.open(name, Passphrases(file=passphrase_file).existing)
         fresh = Passphrases(file=new_passphrase_file, variable=NEW_PASSPHRASE).new(name)
         write_key_file(out, opened, fresh)
+        outcome = "the key was checked, and the copy opens with the new passphrase"
     _report(inspect_key_file(out), as_json=as_json)
+    say(outcome)
+
+
+def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *, is_required: bool) -> str:
+    """Try the passphrase on key `name`, and return a message with the outcome. Raises only if `is_required`.
+
+    A passphrase from the environment may belong to another key, so it must not prevent a backup.
+    """
+    from ...node.keys.keystore import KeyRefused
+
+    unchecked = "the copy's passphrase was not checked; to check it, export with --check"
+    if passphrases.source is None and not is_required:
+        return f"note: {unchecked}"
+    try:
+        keystore.open(name, passphrases.existing)
+    except (KeyRefused, UsageError):
+        if is_required:
+            raise
+        return f"warning: the passphrase from {passphrases.source} is wrong for key {name}, so {unchecked}"
+    return "the passphrase was checked: it opens the copy"
 
 
 @key.command("import", epilog=examples("facechain key import alice /media/safe/alice.pem"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from ...node.client.base.hash_parsing import HASH_DIGITS, parse_hash
+from ...node.client.base.hash_parsing import HASH_DIGITS, hash_fault, parse_hash
 from ..errors import UsageError
 
 HASH_BYTES: Final = HASH_DIGITS // 2
@@ -15,7 +15,7 @@ def read_hash(what: str, text: str) -> bytes:
     """Parse 64 hex digits. If `text` is anything else, raise a UsageError that names the argument `what`."""
     digest = parse_hash(text)
     if digest is None:
-        raise UsageError(f"{what} must be {HASH_DIGITS} hex digits, not {text[:80]!r}")
+        raise UsageError(f"{what} must be {HASH_DIGITS} hex digits, not {text[:80]!r}: {hash_fault(text)}")
     return digest
 
 

@@ -7,14 +7,19 @@ terminal. It is never an argument, because other users of the machine could read
 from __future__ import annotations
 
 import os
+import string
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...node.client.base.hash_parsing import parse_hash
 from ..errors import UsageError
+from .hexadecimal import read_hash
+from .output import say
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -25,6 +30,8 @@ PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variabl
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable
 MAX_PASSPHRASE_BYTES: Final = 1_023
 PUBLIC_KEY_DIGITS: Final = 64
+_MISTYPED_DIGITS_MIN: Final = 32
+"""A word with this many hex digits that names no key was meant as a public key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,21 +41,49 @@ class Passphrases:
     file: Path | None
     variable: str = PASSPHRASE
 
+    @property
+    def source(self) -> str | None:
+        """The name of the file or variable that gives the passphrase, or None if it has to be asked for."""
+        if self.file is not None:
+            return str(self.file)
+        return self.variable if self.variable in os.environ else None
+
     def existing(self, name: str) -> bytes:
-        """Return the passphrase of the existing key `name`."""
+        """Return the passphrase of the existing key `name` as it is given. Opening the key tries its spellings."""
         return self._given() or _prompt(f"Passphrase of key {name}", self.variable, twice=False)
 
     def new(self, name: str) -> bytes:
-        """Return the passphrase for a new key file. A prompt asks for it twice."""
-        return self._given() or _prompt(f"New passphrase for key {name}", self.variable, twice=True)
+        """Return the passphrase for a new key file, as a person would type it. A prompt asks for it twice."""
+        from ...node.keys.passphrase_text import is_unicode, typed_form, without_line_end
+
+        given = self._given()
+        if given is None:
+            return _prompt(f"New passphrase for key {name}", self.variable, twice=True)
+        typed = typed_form(given)
+        if typed is None:
+            say(
+                f"warning: the passphrase from {self.source} is not one line of UTF-8 text, so you cannot type "
+                f"it; keep an exact copy, or key {name} is lost"
+            )
+            return _checked(without_line_end(given), str(self.source))
+        if not is_unicode(given):
+            say(
+                f"warning: the passphrase from {self.source} is not UTF-8, so its encoding was guessed; keep "
+                "it until you have opened the key with the typed passphrase"
+            )
+        return _checked(typed, str(self.source))
 
     def _given(self) -> bytes | None:
-        if self.file is not None:
-            with self.file.open("rb") as file:
-                content = file.read(MAX_PASSPHRASE_BYTES + 3)
-            return _checked(content.removesuffix(b"\n").removesuffix(b"\r"), str(self.file))
-        value = os.environ.get(self.variable)
-        return None if value is None else _checked(os.fsencode(value), self.variable)
+        from ...node.keys.passphrase_text import spellings, without_line_end
+
+        if self.file is None:
+            value = os.environ.get(self.variable)
+            return None if value is None else _checked(os.fsencode(value), self.variable)
+        with self.file.open("rb") as file:
+            content = file.read(MAX_PASSPHRASE_BYTES + 3)
+        line = _checked(without_line_end(content), str(self.file))
+        # In UTF-16, the last byte is only half of a character. Otherwise the line end is not needed.
+        return line if spellings(line)[:1] == spellings(content)[:1] else content
 
 
 def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
@@ -87,7 +122,7 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import read_key_file
 
-    return read_key_file(key_path(data_dir, key), LedgerKey, passphrases.existing)
+    return read_key_file(_private_key_path(data_dir, key), LedgerKey, passphrases.existing)
 
 
 def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
@@ -97,7 +132,7 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     """
     from ...node.keys.keystore import KeyKind, KeyRefused, inspect_key_file
 
-    info = inspect_key_file(key_path(data_dir, key))
+    info = inspect_key_file(_private_key_path(data_dir, key))
     if info.kind is not KeyKind.LEDGER:
         raise KeyRefused(
             f"{info.path} is a {info.kind} key, but a ledger key is needed", advice="name another key"
@@ -106,17 +141,64 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
 
 
 def public_key(data_dir: DataDir, text: str) -> bytes:
-    """Return the public key for `text`, which is 64 hex digits, a key's name or the path of a key file."""
-    if len(text) == PUBLIC_KEY_DIGITS:
-        from ...consensus.base.ed25519 import check_public_key
-        from ...consensus.base.errors import DecodeError
+    """Return the public key for `text`: 64 hex digits, a file with a public key, or a key's name or file."""
+    from ...consensus.base.ed25519 import check_public_key
+    from ...consensus.base.errors import DecodeError
 
-        try:
-            public = bytes.fromhex(text)
-            check_public_key(public)
-        except ValueError:
-            return ledger_key_info(data_dir, text).public
-        except DecodeError as error:
-            raise UsageError(f"public key {text} is invalid: it must be {error.expected}") from error
-        return public
-    return ledger_key_info(data_dir, text).public
+    public = bare_public_key(data_dir, text)
+    if public is None:
+        if _is_mostly_hex(text.strip()) and not _is_key_name(data_dir, text):
+            return read_hash("a public key", text)
+        return ledger_key_info(data_dir, text).public
+    try:
+        check_public_key(public)
+    except DecodeError as error:
+        raise UsageError(f"public key {public.hex()} is invalid: it must be {error.expected}") from error
+    return public
+
+
+def bare_public_key(data_dir: DataDir, text: str) -> bytes | None:
+    """Return the public key that `text` gives in hex or names as a file, or None if it may name a private key."""
+    return parse_hash(text) or (None if _is_key_name(data_dir, text) else _public_key_in(text))
+
+
+def _is_mostly_hex(word: str) -> bool:
+    return word.isalnum() and sum(digit in string.hexdigits for digit in word) >= _MISTYPED_DIGITS_MIN
+
+
+def _is_key_name(data_dir: DataDir, text: str) -> bool:
+    from ...node.keys.keystore import NAME, SUFFIX
+
+    return bool(NAME.fullmatch(text)) and os.access(data_dir.keys / f"{text}{SUFFIX}", os.F_OK)
+
+
+def _public_key_in(name: str) -> bytes | None:
+    """Read a public key in hex, PEM or DER from the file `name`. Return None if there is no such file or key."""
+    from ...media.files.text_decoding import decode_text
+    from ...node.keys.external_signer_key import parse_public_key
+    from ...node.keys.keystore import MAX_FILE_BYTES
+
+    content = b""
+    with suppress(OSError, RuntimeError):
+        path = Path(name).expanduser()
+        if path.is_file():
+            with path.open("rb") as file:
+                content = file.read(MAX_FILE_BYTES)
+    if b"PRIVATE KEY" in content:
+        return None
+    with suppress(ValueError):
+        return parse_public_key(content)
+    with suppress(UnicodeDecodeError):
+        text = decode_text(content).strip()
+        return read_hash(f"the public key in {name}", text) if _is_mostly_hex(text) else parse_hash(text)
+    return None
+
+
+def _private_key_path(data_dir: DataDir, key: str) -> Path:
+    """Return the path of a private key's file. Raises UsageError if `key` gives only a public key."""
+    if not _is_key_name(data_dir, key) and bare_public_key(data_dir, key) is not None:
+        raise UsageError(
+            f"{key.strip()} is a public key, but one of your own keys is needed",
+            advice="name one that 'facechain key list' shows",
+        )
+    return key_path(data_dir, key)

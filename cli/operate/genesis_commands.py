@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.key_files_and_passphrases import PUBLIC_KEY_DIGITS, Passphrases, open_key, public_key
+from ..common.key_files_and_passphrases import Passphrases, bare_public_key, open_key, public_key
 from ..common.options import (
     LongNameOption,
     data_dir_option,
@@ -183,7 +183,7 @@ def _sign_and_write(
     from ...node.settings.genesis_file import write_document
 
     for local in admins:
-        if len(local) != PUBLIC_KEY_DIGITS:
+        if bare_public_key(data_dir, local) is None:
             document = document.signed(open_key(data_dir, local, Passphrases(file=passphrase_file)))
     if not document.missing:
         document.complete()

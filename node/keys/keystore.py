@@ -29,6 +29,7 @@ from ...media.system.users import real_uid
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
 from .owner_only_files import create_private_file, make_private_directory, read_private_file
+from .passphrase_text import spellings
 
 SUFFIX: Final = ".pem"
 MAX_FILE_BYTES: Final = 8_192
@@ -245,7 +246,7 @@ class Keystore:
 
         key = LedgerKey(_decrypt(source, text, remember))
         if used:
-            return self.add(name, key, used[-1])
+            return self.add(name, key, spellings(used[-1])[0])
         return self.add(name, key, None if passphrase is None else passphrase(name))
 
 

@@ -8,6 +8,7 @@ millions of passphrases a second.
 import base64
 import binascii
 import os
+from contextlib import suppress
 from typing import Final
 
 from cryptography.hazmat.primitives import padding, serialization
@@ -15,6 +16,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
+
+from .passphrase_text import spellings
 
 SCRYPT_N: Final = 2**14
 SCRYPT_R: Final = 8
@@ -66,6 +69,8 @@ def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | No
 def decode_pem(text: str, passphrase: bytes | None) -> Ed25519PrivateKey:
     """Read an Ed25519 key from PEM text. Text before the PEM block is ignored.
 
+    All spellings of the passphrase are tried; see `passphrase_text`.
+
     Raises:
         WrongPassphrase: the key is encrypted with a different passphrase.
         NotPkcs8: the text is damaged or contains another type of key.
@@ -85,6 +90,14 @@ def decode_view_pem(text: str, passphrase: bytes | None) -> X25519PrivateKey:
 
 
 def _load(text: str, passphrase: bytes | None) -> object:
+    *others, last = spellings(passphrase or b"") or (passphrase,)
+    for spelling in others:
+        with suppress(WrongPassphrase):
+            return _load_exactly(text, spelling)
+    return _load_exactly(text, last)
+
+
+def _load_exactly(text: str, passphrase: bytes | None) -> object:
     encrypted = is_encrypted(text)
     try:
         return serialization.load_pem_private_key(pem_block(text).encode(), passphrase if encrypted else None)

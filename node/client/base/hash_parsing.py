@@ -7,10 +7,24 @@ from typing import Final
 
 HASH_DIGITS: Final = 64
 _PREFIX: Final = re.compile(r"^(0x|sha-?256:)+", re.IGNORECASE)
+_INVISIBLE: Final = re.compile(r"[\s\ufeff\u200b\udcfe\udcff]")
+"""Matches whitespace and byte-order marks. The last two are the mark of UTF-16, as `$(cat FILE)` passes it."""
 _DIGITS: Final = re.compile(f"[0-9a-fA-F]{{{HASH_DIGITS}}}")
 
 
 def parse_hash(text: str) -> bytes | None:
     """Parse 64 hex digits into 32 bytes, ignoring whitespace and a `0x` or `sha256:` prefix. Return None if invalid."""
-    digits = _PREFIX.sub("", "".join(text.split()))
+    digits = _digits(text)
     return bytes.fromhex(digits) if _DIGITS.fullmatch(digits) else None
+
+
+def hash_fault(text: str) -> str:
+    """Say why `parse_hash` refuses `text`."""
+    digits = _digits(text)
+    if other := re.search("[^0-9a-fA-F]", digits):
+        return f"{other[0]!r} is not a hex digit"
+    return f"it has {len(digits)}"
+
+
+def _digits(text: str) -> str:
+    return _PREFIX.sub("", _INVISIBLE.sub("", text))

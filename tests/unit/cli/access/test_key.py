@@ -52,9 +52,9 @@ def test_no_output_ever_holds_the_private_key(keystore: Keystore, tmp_path: Path
 
 
 @pytest.mark.slow
-def test_passphrase_file_loses_one_line_end(keystore: Keystore, tmp_path: Path, capsys: Capture) -> None:
+def test_passphrase_file_loses_its_line_ends(keystore: Keystore, tmp_path: Path, capsys: Capture) -> None:
     for number, (content, passphrase) in enumerate(
-        ((b"pw\n", b"pw"), (b"pw\r\n", b"pw"), (b"p w\n\n", b"p w\n"), (b"pw", b"pw"))
+        ((b"pw\n", b"pw"), (b"pw\r\n", b"pw"), (b"p w\n\n", b"p w"), (b"pw", b"pw"))
     ):
         file = tmp_path / "passphrase"
         file.write_bytes(content)
@@ -63,7 +63,7 @@ def test_passphrase_file_loses_one_line_end(keystore: Keystore, tmp_path: Path, 
         assert key.public.hex() == told["public_key"]
 
 
-@pytest.mark.parametrize("content", [b"", b"\n", b"x" * 2_000])
+@pytest.mark.parametrize("content", [b"", b"\n", b" \n\n", b"\xef\xbb\xbf", b"x" * 2_000])
 def test_unusable_passphrase_is_a_usage_error(content: bytes, tmp_path: Path, capsys: Capture) -> None:
     file = tmp_path / "passphrase"
     file.write_bytes(content)
