@@ -19,7 +19,7 @@ from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from . import status_tables
 from .control_nodes import TrialNetwork
-from .create import WALLET_KEYS
+from .create import UNSET, WALLET_KEYS, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
 from .process import facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
@@ -297,7 +297,13 @@ def status(*, root: Path, as_json: bool) -> None:
 @dir_option
 def down(*, root: Path) -> None:
     """Stop all nodes and remove the network's files."""
-    _take_down(TrialNetwork.open(root))
+    try:
+        network = TrialNetwork.open(root)
+    except NotFoundError:
+        if is_exported(root):
+            say(f"this shell still names an earlier test network; run: {UNSET}")
+        raise
+    _take_down(network)
 
 
 def _take_down(network: TrialNetwork) -> None:
@@ -313,6 +319,8 @@ def _take_down(network: TrialNetwork) -> None:
         say(f"stopped {_nodes(network)} and removed {network.record.root}")
     else:
         say(f"stopped {_nodes(network)}; {network.record.root} contains other files and was kept")
+    say("in each shell where you ran the export line, now run:")
+    say(f"  {UNSET}")
 
 
 def _nodes(network: TrialNetwork) -> str:

@@ -6,6 +6,7 @@ The keys have no passphrase, because they are worthless outside the test network
 
 from __future__ import annotations
 
+import os
 import shlex
 import time
 from collections.abc import Mapping
@@ -31,6 +32,7 @@ WALLET_KEYS: Final = (ADMINISTRATOR, PRODUCER, SUBMITTER)
 SIGNING_TOKEN: Final = "testnet"  # noqa: S105 - the name of a token
 CERTIFICATE_NAME: Final = "facechain test network"
 CERTIFICATE_DAYS: Final = 365
+UNSET: Final = "unset FACECHAIN_API FACECHAIN_DATA_DIR"
 
 OWN_LINKS_ONLY: Final = "max_outbound = 0\n"
 """The contents of config.toml for a node that must connect only to its configured peers, and seek no others."""
@@ -101,9 +103,19 @@ def _claim(record: NetworkRecord) -> None:
         ) from None
 
 
+def is_exported(root: Path) -> bool:
+    """Return whether the `export` line of a test network in `root` has been run in the user's shell."""
+    return Path(os.environ.get("FACECHAIN_DATA_DIR", "")).parent == root
+
+
 def _occupied(root: Path) -> RefusedError:
+    from ...media.files.image_finder import join_names
+
     if not (root / RECORD_FILE).exists():
-        got, advice = "other files", "choose another --dir"
+        got = f"other files ({join_names(sorted(path.name for path in root.iterdir()))})"
+        advice = "move them away, or choose another --dir"
+        if is_exported(root):
+            advice = f"FACECHAIN_DATA_DIR still points into it, so run '{UNSET}'; then " + advice
     elif (owner := NetworkRecord.load(root).owner) is not None and owner.is_running():
         got = f"a test network that process {owner.pid} runs in the foreground"
         advice = "stop it with Ctrl-C there, or choose another --dir"

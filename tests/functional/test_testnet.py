@@ -22,6 +22,7 @@ from support.node_processes import error_line, run_command
 from support.submitting import images
 
 UP_SECONDS = 280.0
+UNSET = "in each shell where you ran the export line, now run:\n  unset FACECHAIN_API FACECHAIN_DATA_DIR\n"
 
 
 @pytest.fixture
@@ -144,7 +145,7 @@ def test_killed_it_leaves_nothing(root: Path) -> None:
     with start_up(root, "--nodes", "2") as process:
         process.kill()
         _, err = process.communicate(timeout=200)  # ends when nobody is left that could print
-    assert err == f"stopped 2 nodes and removed {root}\n"
+    assert err == f"stopped 2 nodes and removed {root}\n{UNSET}"
     assert not root.exists()
     assert processes_of(root) == []
 
@@ -174,7 +175,7 @@ def test_what_another_command_restarted_ends_with_the_foreground(root: Path) -> 
         assert process.stderr.readline() == "node-2 is running again\n"
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=200)
-    assert (process.returncode, err) == (0, f"stopped 2 nodes and removed {root}\n")
+    assert (process.returncode, err) == (0, f"stopped 2 nodes and removed {root}\n{UNSET}")
     assert processes_of(root) == []
 
 

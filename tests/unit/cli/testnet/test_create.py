@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.errors import RefusedError
+from facechain.cli.main import run
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.create import PRODUCER, SUBMITTER, WALLET_KEYS, create_testnet
 from facechain.cli.testnet.state_file import NetworkRecord
@@ -73,9 +74,18 @@ def test_keys_are_for_their_owner_only(tmp_path: Path) -> None:
 
 def test_a_folder_with_other_files_is_refused_and_left_alone(tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").write_text("years of work")
-    with pytest.raises(RefusedError, match="already contains other files"):
+    with pytest.raises(RefusedError, match=r"already contains other files \(thesis.txt\); move"):
         create_testnet(tmp_path, count=1, mines=False)
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.txt"]
+
+
+def test_a_variable_left_from_an_earlier_network_is_named(tmp_path: Path, monkeypatch, capsys) -> None:
+    (tmp_path / "wallet").mkdir()
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "wallet"))
+    with pytest.raises(RefusedError, match=r"\(wallet\); .* 'unset FACECHAIN_API FACECHAIN_DATA_DIR'"):
+        create_testnet(tmp_path, count=1, mines=False)
+    assert run(["testnet", "down", "--dir", str(tmp_path)]) == 1
+    assert "run: unset FACECHAIN_API FACECHAIN_DATA_DIR\n" in capsys.readouterr().err
 
 
 def test_a_folder_with_a_network_is_refused(tmp_path: Path) -> None:
