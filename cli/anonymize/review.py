@@ -31,15 +31,24 @@ def review_options(command: Command) -> Command:
     """Add `--review` and `--decisions`, the options with which a person corrects anonymised photographs."""
     command = file_option(
         "--decisions",
-        exists=True,
+        callback=_existing_unless_reviewed,
         help="JSON file that keeps, drops, redraws or covers single faces, and covers boxes such as number plates. "
-        "Results are rewritten to match it.",
+        "Results are rewritten to match it. With --review, it is created if it does not exist.",
     )(command)
     return click.option(
         "--review",
         is_flag=True,
+        is_eager=True,
         help="Then open a page on this computer on which you check and correct each result.",
     )(command)
+
+
+def _existing_unless_reviewed(
+    context: click.Context, option: click.Parameter, path: Path | None
+) -> Path | None:
+    if path is not None and not context.params.get("review") and not context.resilient_parsing:
+        click.Path(exists=True).convert(path, option, context)
+    return path
 
 
 def run_and_review(
@@ -66,6 +75,9 @@ def run_and_review(
     private = _review_folder(
         data_dir, out, decisions, is_needed=opens_page or bool(decisions), is_wanted=is_wanted
     )
+    if opens_page and private is not None and decisions is not None and not decisions.exists():
+        private.create_given_file()
+        say(f"created {decisions} for your decisions")
     with open_run(photos, out, anonymizer, private, say_left_out) as run:
         with bars() as progress:
             report = run.finish_all(progress, workers)

@@ -383,4 +383,6 @@ def open_run(
         open_images(sources, skip=target, follow_links=True, on_left_out=on_left_out) as images,
     ):
         renamed = list(map(anonymizer.output.renamed, images))
+        if review is not None:
+            review.match_names(image.output_name for image in renamed)
         yield FolderRun(images=renamed, folder=folder, anonymizer=anonymizer, review=review)

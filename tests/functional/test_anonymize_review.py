@@ -5,8 +5,11 @@ import signal
 import subprocess
 import urllib.request
 
+import pytest
+
 from facechain.cli.main import run
 from facechain.media import anonymization
+from facechain.media.anonymization.review.decisions import PhotographDecisions
 from support.api_thread import ApiThread
 from support.commands import Capture, output
 from support.photographs import DETECTOR, file_of, scene
@@ -68,3 +71,54 @@ def test_the_command_serves_the_page_until_it_is_stopped_and_reports_the_review(
     (saved,) = (tmp_path / "data" / "reviews").glob("out-*/decisions.json")
     assert json.loads(saved.read_text())["photographs"]["crop.png"]["boxes"] == [BOX]
     assert (saved.stat().st_mode & 0o077, saved.parent.stat().st_mode & 0o077) == (0, 0)
+
+
+def decisions_text(name: str) -> str:
+    content = {"format": "facechain-decisions-1", "photographs": {name: {"boxes": [BOX]}}}
+    return json.dumps(content, ensure_ascii=False)
+
+
+@pytest.fixture
+def decide(tmp_path, monkeypatch) -> list[str]:
+    """A command that applies d.json to a photograph whose name is decomposed, as macOS stores it."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
+    (tmp_path / "photos" / "trip").mkdir(parents=True)
+    (tmp_path / "photos" / "trip" / "Bu\u0308ro.png").write_bytes(file_of(scene(64, 64)))
+    return ["anonymize", "photos", "--aligned", "--no-replace", "--out", "out", "--decisions", "d.json"]
+
+
+@pytest.mark.parametrize("name", ["trip/Büro.png", ".\\trip\\Büro.png"])
+def test_decisions_apply_to_a_name_in_another_spelling(decide, tmp_path, capsys, name) -> None:
+    (tmp_path / "d.json").write_text(decisions_text(name), "utf-16")
+    assert run(decide) == 0
+    assert "1 rectangle covered" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "content, cause",
+    [
+        (decisions_text("Büro.png").encode("cp1252"), "byte 0xfc in line 1; save it as UTF-8"),
+        (decisions_text("a").replace('"blur"', "“blur”").encode(), "replace the LEFT DOUBLE QUOTATION MARK"),
+        (decisions_text("a").replace("}]", "},]").encode(), "remove the comma after the last item"),
+        (decisions_text("a").replace('"a"', r'"x\y.png"').encode(), "write a path with /"),
+        (decisions_text("a").replace('"', "'").encode(), "use double quotes"),
+    ],
+    ids=range(5),
+)
+def test_the_fault_of_a_decisions_file_is_named(decide, tmp_path, capsys, content, cause) -> None:
+    (tmp_path / "d.json").write_bytes(content)
+    assert run(decide) == 3
+    assert cause in capsys.readouterr().err
+
+
+def test_only_a_review_creates_a_missing_decisions_file(decide, tmp_path, capsys, monkeypatch) -> None:
+    async def correct_and_finish(session) -> None:
+        session.folder.decide("trip/Bu\u0308ro.png", PhotographDecisions.from_json({"boxes": [BOX]}))
+
+    monkeypatch.setattr("facechain.cli.anonymize.review._serve", correct_and_finish)
+    assert run(decide) == 3
+    assert "'d.json' does not exist" in capsys.readouterr().err
+    assert run([*decide, "--review"]) == 0
+    assert "created d.json" in capsys.readouterr().err
+    assert "blur" in (tmp_path / "d.json").read_text()

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from ....consensus.base.hashing import sha256
 from ...errors import FileRejected
+from ...files.text_decoding import json_advice, unreadable_byte
 from ..alignment import Box
 from ..conversion.output_options import Size, scaled_box
 from ..replacement import AGES, SEXES, Action
@@ -152,7 +153,7 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
     """
     photographs, place = {}, ""
     try:
-        content = json.loads(data, object_pairs_hook=_without_repeats)
+        content = _parse(data)
         if not isinstance(content, dict) or content.get("format") != FORMAT:
             raise ValueError(f'it lacks "format": "{FORMAT}"')
         _check_keys(content, "format", "photographs")
@@ -167,6 +168,15 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
             advice='the manual describes the format under "Review and correct the results"',
         ) from problem
     return photographs
+
+
+def _parse(data: bytes) -> Any:
+    try:
+        return json.loads(data, object_pairs_hook=_without_repeats)
+    except UnicodeDecodeError as error:
+        raise ValueError(f"it is not UTF-8 text: {unreadable_byte(error)}") from error
+    except json.JSONDecodeError as error:
+        raise ValueError(f"{error}{json_advice(error)}") from error
 
 
 def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

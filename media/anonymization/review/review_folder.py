@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator, Sequence
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
@@ -58,6 +59,11 @@ class ReviewFolder:
                     hint="keep it outside that folder",
                 )
 
+    def create_given_file(self) -> None:
+        """Create the user's file of corrections without entries, unless it exists."""
+        if self.given_file is not None and not self.given_file.exists():
+            _write(self.given_file.resolve(), {})
+
     @contextmanager
     def opened(self) -> Iterator[None]:
         """Load the reviewer's corrections, and save them when the `with` block ends. Raise FileRejected if invalid."""
@@ -69,6 +75,23 @@ class ReviewFolder:
             yield
         finally:
             self.save()
+
+    def match_names(self, names: Iterable[str]) -> None:
+        """Assign each of the user's entries to the output file among `names` that it means.
+
+        A name may differ in how accents are encoded (macOS decomposes them), in backslashes and in a leading
+        `./`. An entry that could mean several files, or whose file has another entry, stays unknown.
+        """
+        if not self.given:
+            return
+        known = set(names)
+        spellings: dict[str, list[str]] = {}
+        for name in known:
+            spellings.setdefault(_plain_name(name), []).append(name)
+        for name in sorted(self.given.keys() - known):
+            meant = spellings.get(_plain_name(name), [])
+            if len(meant) == 1 and meant[0] not in self.given:
+                self.given[meant[0]] = self.given.pop(name)
 
     def decisions(self, name: str) -> PhotographDecisions | None:
         """Return the reviewer's corrections for the output file `name`; None if there are none."""
@@ -107,6 +130,10 @@ class ReviewFolder:
 
     def _state_file(self, name: str) -> Path:
         return self.path / f"{sha256(os.fsencode(name)).hex()[:32]}.json"
+
+
+def _plain_name(name: str) -> str:
+    return unicodedata.normalize("NFC", name).replace("\\", "/").removeprefix("./")
 
 
 def _read(file: Path) -> dict[str, PhotographDecisions]:
