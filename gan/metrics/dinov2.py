@@ -15,6 +15,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
+from ...media.files.hub_download import download_once
 from ...media.system.install_hints import install_hint
 from ..device import CPU
 from ..errors import CheckpointError, MissingPackageError
@@ -81,10 +82,10 @@ def _check_file(path: Path, expected: str) -> None:
 
 
 def _download() -> Path:
-    from huggingface_hub import hf_hub_download
-
     try:
-        paths = [Path(hf_hub_download(REPOSITORY, name, revision=REVISION)) for name in SHA256]
+        paths = [download_once(REPOSITORY, name, revision=REVISION) for name in SHA256]
+    except ImportError:
+        raise
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
         raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", hint=_BY_HAND) from error
     return paths[0].parent

@@ -9,6 +9,7 @@ from typing import Final
 from safetensors.torch import load_file
 from torch import Tensor
 
+from ...media.files.hub_download import download_once
 from ...media.system.install_hints import install_hint
 from ..errors import CheckpointError, MissingPackageError
 
@@ -37,13 +38,11 @@ def open_resnet_weights(path: Path | None) -> dict[str, Tensor]:
 def _download() -> Path:
     by_hand = f"name {FILE} of huggingface.co/{REPOSITORY} with --resnet-weights"
     try:
-        from huggingface_hub import hf_hub_download
+        return download_once(REPOSITORY, FILE, revision=REVISION)
     except ImportError as error:
         raise MissingPackageError(
             f"cannot download ResNet-18 without the package huggingface-hub ({error})",
             hint=f"{by_hand}, or {install_hint('pretrained')}",
         ) from error
-    try:
-        return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
         raise CheckpointError(f"cannot download ResNet-18: {error!s:.300}", hint=by_hand) from error

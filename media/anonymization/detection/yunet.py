@@ -13,6 +13,7 @@ import cv2
 import numpy as np
 
 from ...errors import ConfigError, MissingPackageError
+from ...files.hub_download import download_once
 from ...system.install_hints import install_hint
 from ..alignment import Array
 from ..onnx_network import OnnxNetwork
@@ -23,7 +24,6 @@ REPOSITORY: Final = "opencv/face_detection_yunet"
 FILE: Final = "face_detection_yunet_2023mar.onnx"
 SHA256: Final = "8f2383e4dd3cfbb4553ea8718107fc0423210dc964f9f4280604804ed2552fa4"
 FILE_BYTES_MAX: Final = 2**20
-ANSWER_SECONDS: Final = 10
 CONFIDENCE_MIN: Final = 0.3
 """YuNet reports no face below this confidence. It can be low, because doubtful faces are checked again later."""
 OVERLAP_MAX: Final = 0.3
@@ -128,7 +128,7 @@ def _decode(outputs: Sequence[Array], width: int) -> Array:
 def _cached_or_downloaded() -> Path:
     """Return YuNet's file. A cached copy with the right SHA-256 is used without any request, whatever its revision."""
     try:
-        from huggingface_hub import constants, get_hf_file_metadata, hf_hub_download, hf_hub_url
+        from huggingface_hub import constants
     except ImportError as error:
         raise MissingPackageError(
             "cannot download the face detector without the package huggingface-hub",
@@ -142,9 +142,7 @@ def _cached_or_downloaded() -> Path:
             _read_checked(file)
             return file
     try:
-        # Without a network, the download would try again and again. This request is made only once.
-        get_hf_file_metadata(hf_hub_url(REPOSITORY, FILE), timeout=ANSWER_SECONDS)
-        return Path(hf_hub_download(REPOSITORY, FILE, force_download=bool(cached)))
+        return download_once(REPOSITORY, FILE, force_download=bool(cached))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
         reason = str(error).strip().partition("\n")[0]
         raise ConfigError(f"cannot download the face detector ({reason})", hint=_BY_HAND) from error

@@ -1,0 +1,24 @@
+"""Downloads a file from huggingface.co, and fails at once if there is no connection."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+ANSWER_SECONDS: Final = 10
+
+
+def download_once(repository: str, file: str, *, revision: str | None = None, **options: Any) -> Path:
+    """Return the cached copy of `file` at the commit `revision`, or else download it with `options`.
+
+    Raises ImportError without the package huggingface-hub. The errors of its HTTP library pass through.
+    """
+    from huggingface_hub import get_hf_file_metadata, hf_hub_download, hf_hub_url, try_to_load_from_cache
+
+    if revision is not None:
+        if isinstance(cached := try_to_load_from_cache(repository, file, revision=revision), str):
+            return Path(cached)
+        options["revision"] = revision
+    # Without a network, the download would try again and again. This request is made only once.
+    get_hf_file_metadata(hf_hub_url(repository, file, revision=revision), timeout=ANSWER_SECONDS)
+    return Path(hf_hub_download(repository, file, **options))

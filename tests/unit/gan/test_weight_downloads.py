@@ -1,0 +1,45 @@
+"""Without a connection, each download of weights fails at once and in silence."""
+
+import logging
+import socket
+
+import huggingface_hub.constants
+import pytest
+
+from facechain.gan.errors import CheckpointError
+from facechain.gan.metrics import dinov2
+from facechain.gan.model import resnet_weights
+
+
+@pytest.fixture(autouse=True)
+def closed_hub(tmp_path, monkeypatch, caplog):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        template = address + "/{repo_id}/resolve/{revision}/{filename}"
+        settings = {
+            "ENDPOINT": address,
+            "HUGGINGFACE_CO_URL_TEMPLATE": template,
+            "HF_HUB_CACHE": str(tmp_path),
+        }
+        for name, value in (settings | {"HF_HUB_OFFLINE": False, "HF_HUB_DISABLE_TELEMETRY": True}).items():
+            monkeypatch.setattr(huggingface_hub.constants, name, value)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.setattr(logging.getLogger("huggingface_hub"), "handlers", [caplog.handler])
+        assert huggingface_hub.hf_hub_url("a/b", "c").startswith(address)
+        yield
+
+
+@pytest.mark.parametrize("module", [dinov2, resnet_weights])
+def test_a_download_is_not_retried(module, caplog):
+    with pytest.raises(CheckpointError, match=r"cannot download .*refused"):
+        module._download()
+    assert "Retrying" not in caplog.text
+
+
+def test_cached_weights_need_no_connection(tmp_path):
+    folder = tmp_path / f"models--{resnet_weights.REPOSITORY.replace('/', '--')}"
+    file = folder / "snapshots" / resnet_weights.REVISION / resnet_weights.FILE
+    file.parent.mkdir(parents=True)
+    file.touch()
+    assert resnet_weights._download() == file
