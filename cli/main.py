@@ -128,7 +128,14 @@ class LazyGroup(click.Group):
         if not (ctx.resilient_parsing or IS_POSIX) and name in COMMANDS and name not in ON_WINDOWS:
             hint = f"run it in WSL; on Windows itself, these commands work: {', '.join(ON_WINDOWS)}"
             raise UnsupportedSystemError(f"'facechain {name}'", hint=hint)
-        return super().resolve_command(ctx, [name, *args[1:]])
+        found, command, rest = super().resolve_command(ctx, [name, *args[1:]])
+        if command is not None and not ctx.resilient_parsing:
+            from .common.options import repeated_inputs
+            from .common.output import say
+
+            for option in repeated_inputs(ctx, command, rest):
+                say(f"warning: {option} takes one path, so only the last one is used")
+        return found, command, rest
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Complete a command name without importing any command. If no name matches, complete the options."""

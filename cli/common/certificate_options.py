@@ -17,7 +17,7 @@ import click
 from ...media.system.command_lines import split_words
 from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..errors import UsageError
-from .options import add_options, bundle_options, file_option
+from .options import add_options, bundle_options, file_option, list_option
 
 if TYPE_CHECKING:
     from ...media.marks.manifest_builder import Origin
@@ -56,11 +56,12 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
             help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
             "signature.",
         ),
-        click.option(
+        list_option(
             "--time-stamp",
+            separator=" ",
             metavar="URL",
-            help="URL of an RFC 3161 authority that time-stamps each manifest. Name several, in quotes and "
-            "separated by spaces, and the next is asked if one fails.  [default: no time stamp]",
+            help="URL of an RFC 3161 authority that time-stamps each manifest. Repeat it for several, and "
+            "the next is asked if one fails.  [default: no time stamp]",
         ),
     )
 

@@ -6,7 +6,8 @@ the variable that click derives from the command's name, such as FACECHAIN_KEY_N
 
 import inspect
 import os
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
@@ -17,6 +18,7 @@ from ...node.client.base.node_url import DEFAULT_API
 from ...node.settings.data_dir import DataDir, default_data_dir
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
+_WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -31,6 +33,49 @@ class LongNameOption(click.Option):
         """Return the value of click's usual variables for this option, else of FACECHAIN_<COMMAND>_<LONG NAME>."""
         long_name = max(self.opts, key=len).lstrip("-").replace("-", "_").upper()
         return super().resolve_envvar_value(ctx) or os.environ.get(f"{ctx.auto_envvar_prefix}_{long_name}")
+
+
+class ListOption(click.Option):
+    """An option that takes a list, and may be repeated. The command receives a tuple of the values as given.
+
+    Its environment variable counts as one value. click would split it, even within a path.
+    """
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        """Take the arguments of `click.Option`, without `multiple`."""
+        super().__init__(*arguments, **(settings | {"multiple": True}))
+
+    def value_from_envvar(self, ctx: click.Context) -> list[str] | None:
+        """Return the whole variable as the only value, or None if it is not set."""
+        value = self.resolve_envvar_value(ctx)
+        return None if value is None else [value]
+
+
+def list_option(*names: str, separator: str, **settings: Any) -> Callable[[Command], Command]:
+    """Return a repeatable option for a list in a text. The command receives all texts joined by `separator`, or None."""
+
+    def join(_context: click.Context, _parameter: click.Parameter, values: tuple[str, ...]) -> str | None:
+        return separator.join(values) if values else None
+
+    return click.option(*names, cls=ListOption, callback=join, **settings)
+
+
+def repeated_inputs(parent: click.Context, command: click.Command, arguments: Sequence[str]) -> list[str]:
+    """Return the options in `arguments` that name one input file or folder, but are given more than once.
+
+    click uses the last value. That suits overriding a setting or an output, but here an input is left out.
+    """
+    while isinstance(command, click.Group) and arguments and (inner := command.commands.get(arguments[0])):
+        command, arguments = inner, arguments[1:]
+    parser = command.make_parser(click.Context(command, parent, resilient_parsing=True))
+    return [
+        option.opts[0]
+        for option, count in Counter(parser.parse_args(list(arguments))[2]).items()
+        if count > 1
+        and isinstance(option.type, click.Path)
+        and not option.multiple
+        and option.opts[0] not in _WRITTEN_PATHS
+    ]
 
 
 def bundle_options(
@@ -221,6 +266,16 @@ def trust_options(command: Command) -> Command:
 def json_option(command: Command) -> Command:
     """Add `--json`, passed to the command as `as_json: bool`."""
     return click.option("--json", "as_json", cls=LongNameOption, is_flag=True, help="Print JSON.")(command)
+
+
+def verbose_option(command: Command) -> Command:
+    """Add `--verbose` to a command that checks evidence, passed to it as `verbose: bool`."""
+    return click.option(
+        "--verbose",
+        "-v",
+        is_flag=True,
+        help="Also show every check, and what the registration does not state.",
+    )(command)
 
 
 def signing_options(command: Command) -> Command:

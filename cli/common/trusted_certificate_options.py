@@ -8,7 +8,7 @@ from functools import wraps
 from pathlib import Path
 from typing import Any
 
-from .options import file_option
+from .options import ListOption, file_option
 
 
 def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
@@ -19,7 +19,7 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
     """
 
     @wraps(command)
-    def run(*, trust: Path | None, tsa_trust: Path | None, **given: Any) -> object:
+    def run(*, trust: tuple[Path, ...], tsa_trust: tuple[Path, ...], **given: Any) -> object:
         from ...media.marks.facts.trust_lists import load_trust_lists
         from ...node.settings.config import trust_list_files
 
@@ -28,13 +28,17 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
 
     with_time_stamps = file_option(
         "--tsa-trust",
+        cls=ListOption,
         exists=True,
         metavar="FILE",
-        help="Certificates, in PEM, of authorities that you trust for time stamps only.  [default: the setting c2pa_tsa_trust]",
+        help="Certificates, in PEM, of authorities that you trust for time stamps only. Repeatable.  "
+        "[default: the setting c2pa_tsa_trust]",
     )(run)
     return file_option(
         "--trust",
+        cls=ListOption,
         exists=True,
         metavar="FILE",
-        help="Certificates, in PEM, of authorities whose signers you trust.  [default: the setting c2pa_trust]",
+        help="Certificates, in PEM, of authorities whose signers you trust. Repeatable.  "
+        "[default: the setting c2pa_trust]",
     )(with_time_stamps)

@@ -13,7 +13,7 @@ import click
 
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
-from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
+from ..common.options import examples, file_option, list_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
 from .api_token_commands import token
 from .hidden_images import picture
@@ -48,7 +48,7 @@ node.add_command(picture)
 @file_option(
     "--genesis", help="The network's genesis file. The first start copies it into the data directory."
 )
-@click.option("--peers", metavar="HOST:PORT,…", help="Peers to stay connected to.")
+@list_option("--peers", separator=",", metavar="HOST:PORT,…", help="Peers to stay connected to. Repeatable.")
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
 )

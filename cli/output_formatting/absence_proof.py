@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from ...node.client.auditing.audit import Result
-from .audit import checks_json, verdict_lines
+from .audit import checks_json
+from .evidence_checks import verdict_lines
 
 if TYPE_CHECKING:
     from ...consensus.audit.verify_absence import JudgedAbsence
@@ -25,10 +26,10 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
     }
 
 
-def absence_lines(found: JudgedAbsence) -> list[str]:
+def absence_lines(found: JudgedAbsence, *, is_brief: bool = False) -> list[str]:
     """Return the text lines that report on a proof that an image is not registered, after it was checked."""
     from ...consensus.audit.not_found_reliability import format_iso_time
 
     word = Result(found.result.value).value.upper().replace("-", " ")
     as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."
-    return [f"{word}: {found.headline}", as_of, "", *verdict_lines(found.verdict)]
+    return [f"{word}: {found.headline}", as_of, "", *verdict_lines(found.verdict, is_brief=is_brief)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import declared_review, describe_review, is_review_list
@@ -21,6 +21,7 @@ from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
 from ..common.output import columns, facts
+from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
 
 if TYPE_CHECKING:
@@ -35,6 +36,9 @@ _TRAINING_DETAILS_MAX: Final = 3
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
 """The text printed when a node lists no withdrawals or confirmations of an image, but has not proved that none exist."""
+_NO_RECORD: Final = "no record"
+_NO_CHECKPOINT: Final = "none covers it yet"
+_EMPTY_VALUES: Final = (NONE, NONE_SHOWN, _NO_RECORD, _NO_CHECKPOINT, "no")
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -230,10 +234,11 @@ def _is_covered(story: Provenance) -> bool:
     return story.checkpoint_height is not None and story.checkpoint_height >= story.height
 
 
-def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
+def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief: bool = False) -> list[str]:
     """Return the result of auditing an image as text lines.
 
-    `trust_option` is the command-line option that the text suggests for naming the network to trust.
+    `trust_option` is the command-line option that the text suggests for naming the network to trust. With
+    `is_brief`, rows without content and the checks that passed are left out.
     """
     first = plain_headline(headline(audit))
     if audit.primary is not None and audit.primary.story is not None:
@@ -267,8 +272,8 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
             *_file_row(audit, claim.story),
             *_trust_anchor_row(claim),
         )
-        lines += ["", *facts(rows)]
-    lines += ["", *verdict_lines(claim.verdict)]
+        lines += ["", *(_known_facts(rows) if is_brief else facts(rows))]
+    lines += ["", *verdict_lines(claim.verdict, is_brief=is_brief)]
     others = [item for item in audit.claims if item is not claim]
     if others:
         lines += [
@@ -279,6 +284,14 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
             ),
         ]
         lines += columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
+    return lines
+
+
+def _known_facts(rows: Sequence[tuple[str, object]]) -> list[str]:
+    """Format the rows that say something. That the node could have hidden a withdrawal is said in a sentence."""
+    lines = facts(row for row in rows if row[1] not in _EMPTY_VALUES)
+    if ("withdrawn", NONE_SHOWN) in rows:
+        lines += ["", "The node showed no withdrawal, but did not prove that the image has none."]
     return lines
 
 
@@ -311,24 +324,6 @@ def _match_lines(audit: Audit) -> Iterator[str]:
             size = (provenance.header.width, provenance.header.height)
             yield describe_false_match_chance(audit.lookup.visual.images, size)
     yield "The details below describe the registered image."
-
-
-def verdict_lines(verdict: Verdict) -> list[str]:
-    """Return a table of the checks that an audit ran on the evidence, with the result of each.
-
-    Hashes are shortened, except in a failed check, where any digit may be the one that differs.
-    """
-    return columns(
-        ("CHECK", "RESULT", "DETAILS"),
-        [
-            (
-                check.name,
-                check.status.value,
-                check.detail if check == verdict.failure else short_hashes(check.detail),
-            )
-            for check in verdict.layers
-        ],
-    )
 
 
 def _claim_row(claim: AuditedRegistration) -> tuple[str, str, str]:
@@ -388,7 +383,7 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     covered = (
         f"covered by the checkpoint at height {story.checkpoint_height}"
         if _is_covered(story)
-        else "none covers it yet"
+        else _NO_CHECKPOINT
     )
     yield "checkpoint", covered
     yield "withdrawn", _retracted(story)
@@ -415,7 +410,7 @@ def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
         for fact in stages:
             yield name, _stage_line(fact, story.author)
         if not stages and not story.has_covered_faces:
-            yield name, "no record"
+            yield name, _NO_RECORD
     if story.filter is not None or not story.has_covered_faces:
         yield "release filter", _stage_line(story.filter, story.author)
 

@@ -17,6 +17,7 @@ from ..common.options import (
     file_option,
     json_option,
     network_option,
+    verbose_option,
 )
 from ..common.output import emit_report
 from ..common.regeneration import (
@@ -72,6 +73,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 )
 @regeneration_options
 @network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
+@verbose_option
 @api_option
 @data_dir_option
 @json_option
@@ -87,6 +89,7 @@ def audit(
     api: str,
     data_dir: DataDir,
     as_json: bool,
+    verbose: bool = False,
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
@@ -116,7 +119,7 @@ def audit(
         return audit_all(images, out=None)
     if proof is not None:
         write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
-    content, lines = audit_json(result), audit_lines(result)
+    content, lines = audit_json(result), audit_lines(result, is_brief=not verbose)
     found = None
     if regenerate:
         provenance = None if result.primary is None else result.primary.story

@@ -11,18 +11,21 @@ from ...node.client.auditing.audit import Audit, Result
 from ...node.client.auditing.trust_store import trust_store
 from ..common.hexadecimal import read_hash
 from ..common.options import (
+    ListOption,
     LongNameOption,
     data_dir_option,
     examples,
     file_option,
     json_option,
     network_option,
+    verbose_option,
 )
 from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 from ..output_formatting.absence_proof import absence_json, absence_lines
 from ..output_formatting.audit import audit_lines, claim_json, judgement_json
+from ..output_formatting.evidence_checks import other_image_lines
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -60,11 +63,13 @@ if TYPE_CHECKING:
 )
 @file_option(
     "--trust",
+    cls=ListOption,
     exists=True,
     metavar="FILE",
-    help="For a detection result: certificates, in PEM, of authorities whose signers you trust.",
+    help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
 )
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
+@verbose_option
 @data_dir_option
 @json_option
 def verify(
@@ -74,10 +79,11 @@ def verify(
     headers: Path | None,
     height: int | None,
     signer: tuple[str, ...],
-    trust: Path | None,
+    trust: tuple[Path, ...],
     network: str | None,
     data_dir: DataDir,
     as_json: bool,
+    verbose: bool = False,
 ) -> int:
     """Check a proof file or a signed result offline.
 
@@ -117,18 +123,17 @@ def verify(
     if isinstance(result, Audit):
         (claim,) = result.claims
         content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
-        lines = audit_lines(result, trust_option="--network")
+        lines = audit_lines(result, trust_option="--network", is_brief=not verbose)
+        verdict = claim.verdict
     else:
-        content, lines = (
-            {**absence_json(result), "network_trusted": trusted is not None},
-            absence_lines(result),
-        )
-    emit_report(content, as_json=as_json, lines=lines)
+        content = {**absence_json(result), "network_trusted": trusted is not None}
+        lines, verdict = absence_lines(result, is_brief=not verbose), result.verdict
+    emit_report(content, as_json=as_json, lines=other_image_lines(verdict, is_brief=not verbose) or lines)
     return Result(result.result.value).exit_code
 
 
 def _verify_result(
-    saved: Path, image: Path | None, signers: tuple[str, ...], trust: Path | None, *, as_json: bool
+    saved: Path, image: Path | None, signers: tuple[str, ...], trust: tuple[Path, ...], *, as_json: bool
 ) -> int:
     from ...media.marks.facts.trust_lists import load_trust_lists
     from ...node.client.auditing.detection_result_file import check_result_file

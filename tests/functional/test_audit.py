@@ -1,5 +1,6 @@
 """Audits of what was registered through a node's real API, and proof files."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -51,7 +52,14 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     path = produced(tmp_path / "batch")
     output(capsys, *submit(path))
     network = keeper.genesis.network_id.hex()
-    assert run(["audit", str(path / "images" / "00000002.png"), "--trust-network", network]) == 0
+    command = ["audit", str(path / "images" / "00000002.png"), "--trust-network", network]
+    assert run(command) == 0
+    brief = capsys.readouterr().out
+    assert not re.search(r"  (none|no\b|passed)", brief), brief
+    assert "The node showed no withdrawal, but did not prove" in brief
+    assert re.search(r"(?s)\nregistered by .*\ntrust anchor .*\nChecks: \d+ passed.*--verbose", brief)
+    assert output(capsys, *command, "--verbose") == output(capsys, *command)
+    assert run([*command, "--verbose"]) == 0
     page = report(capsys)
     assert page.startswith("VERIFIED: registered as AI-generated\n")
     for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
@@ -166,9 +174,10 @@ def test_a_proof_file_is_verified_without_a_node(
     assert run(["verify", str(path / "00000001.png"), str(proof), *elsewhere]) == 8
     assert "not confirmed: give the network that you trust with --network)" in report(capsys)
     assert run(["verify", str(path / "00000002.png"), str(proof), *network]) == 2
-    assert report(capsys).startswith(
-        "FAILED: the evidence is not valid: the pixels check failed: pixel hash: expected "
-    )
+    assert report(capsys).startswith("FAILED: This is not the image that the proof is about.\n")
+    assert other["headline"].startswith("the evidence is not valid: the pixels check failed: ")
+    assert run(["verify", str(path / "00000001.png"), str(proof), "--network", "ab" * 32]) == 2
+    assert re.search(r"\nchain +failed .*\n\nOther checks: ", report(capsys))
 
 
 def test_a_proof_under_a_link_needs_nothing_but_the_genesis(

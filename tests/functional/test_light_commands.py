@@ -50,7 +50,7 @@ def test_headers_are_kept_continued_and_hold_proofs(
     again = output(capsys, "headers", "sync", "--out", str(chain))
     assert again == second
     no_node(monkeypatch)
-    assert run(["verify", picture, str(proof), "--headers", str(chain), "--network", network]) == 0
+    assert run(["verify", picture, str(proof), "--headers", str(chain), "--network", network, "-v"]) == 0
     assert "confirmations of that tip in your headers: 3" in report(capsys)
     code, err = failure(
         capsys, "verify", picture, str(proof), "--headers", str(chain), "--network", "ab" * 32

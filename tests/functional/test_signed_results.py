@@ -119,7 +119,10 @@ def test_a_certificate_is_trusted_only_under_a_named_authority(tmp_path, capsys)
     saved, root = tmp_path / "result.json", tmp_path / "root.pem"
     saved.write_bytes(signed_by(certified(tmp_path)))
     root.write_bytes(chain().root)
-    assert run(["verify", str(saved), "--trust", str(root)]) == 0
+    output(capsys, "certificate", "new", "Other", "--data-dir", str(tmp_path / "other"))
+    other = ("--trust", str(tmp_path / "other" / "certificate" / "root.pem"))
+    output(capsys, "verify", str(saved), *other, code=8)
+    assert run(["verify", str(saved), "--trust", str(root), *other]) == 0
     text = report(capsys)
     assert "signed by Example GmbH, whom you trust" in text
     assert "does not prove that the answer is right" in text

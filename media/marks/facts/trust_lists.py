@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -24,10 +25,12 @@ class TrustLists:
 NO_TRUST: Final = TrustLists()
 
 
-def load_trust_lists(signers: Path | None, time_stamps: Path | None) -> TrustLists:
-    """Read the certificate authorities that are trusted for signers and for time stamps, from two PEM files.
+def load_trust_lists(
+    signers: Sequence[Path] | Path | None, time_stamps: Sequence[Path] | Path | None
+) -> TrustLists:
+    """Read the certificate authorities that are trusted for signers and for time stamps, from PEM files.
 
-    If a path is None, its list of authorities is empty.
+    Each argument is one file or several. If it is None, its list of authorities is empty.
 
     Raises:
         CertificateError: a file cannot be read, is too large or holds no certificate.
@@ -35,9 +38,11 @@ def load_trust_lists(signers: Path | None, time_stamps: Path | None) -> TrustLis
     return TrustLists(signers=_load(signers), time_stamps=_load(time_stamps))
 
 
-def _load(path: Path | None) -> bytes:
-    if path is None:
-        return b""
+def _load(files: Sequence[Path] | Path | None) -> bytes:
+    return b"".join(map(_load_file, (files,) if isinstance(files, Path) else files or ()))
+
+
+def _load_file(path: Path) -> bytes:
     from ..certificates import read_roots
 
     try:

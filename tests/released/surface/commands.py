@@ -95,7 +95,7 @@ def narrower(was: Entries, now: Entries) -> Iterator[str]:
         yield "has to be given now"
     if now["default"] != was["default"]:
         yield f"default was {was['default']}, is {now['default']}"
-    if now["takes"] != was["takes"] and now["takes"] not in ("text", "path"):
+    if now["takes"] not in (was["takes"], f"{was['takes']}, repeatable", "text", "path"):
         yield f"took {was['takes']}, takes {now['takes']}"
     for lost in set(was["choices"]) - set(now["choices"] or was["choices"]):
         yield f"does not take {lost}"
