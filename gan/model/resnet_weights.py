@@ -31,7 +31,9 @@ def open_resnet_weights(path: Path | None) -> dict[str, Tensor]:
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     if digest != SHA256:
-        raise CheckpointError(f"{path} is not {FILE} of {REPOSITORY}: its SHA-256 is {digest}, not {SHA256}")
+        raise CheckpointError(
+            f"{path} is not {FILE} of {REPOSITORY}: its SHA-256 is {digest}, not {SHA256}"
+        ).with_values(expected=SHA256, got=digest)
     return load_file(path)
 
 
@@ -43,6 +45,8 @@ def _download() -> Path:
         raise MissingPackageError(
             f"cannot download ResNet-18 without the package huggingface-hub ({error})",
             hint=f"{by_hand}, or {install_hint('pretrained')}",
-        ) from error
+        ).with_values(expected="the package huggingface-hub", got=str(error)) from error
     except Exception as error:  # errors pass through from its HTTP library, which changes between releases
-        raise CheckpointError(f"cannot download ResNet-18: {error!s:.300}", hint=by_hand) from error
+        raise CheckpointError(f"cannot download ResNet-18: {error!s:.300}", hint=by_hand).with_values(
+            got=str(error)
+        ) from error

@@ -64,7 +64,9 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
 
     def given(name: str) -> bytes:
         if passphrase is None:
-            raise UsageError(f"key {name!r} is encrypted", advice="pass its passphrase")
+            raise UsageError(f"key {name!r} is encrypted", advice="pass its passphrase").with_values(
+                expected="its passphrase", got="none"
+            )
         return passphrase.encode()
 
     try:
@@ -74,4 +76,4 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
     except KeystoreError as error:
         kinds = {KeyNotFound: NotFoundError, KeyFileInvalid: UsageError}
         kind = kinds.get(type(error), RefusedError)
-        raise kind(error.what, expected=error.expected, got=error.got, advice=error.advice or None) from error
+        raise kind(error.what, advice=error.advice or None).with_values_of(error) from error

@@ -23,7 +23,7 @@ from typing import Final, TypeAlias, TypeVar
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
-from ...consensus.base.exit_codes import ExitCode, ReportedError, format_error
+from ...consensus.base.exit_codes import ErrorWithValues, ExitCode
 from ...consensus.base.signing import LedgerKey, NodeKey
 from ...media.system.users import real_uid
 from . import pkcs8
@@ -56,7 +56,7 @@ _SIGNER_LINE: Final = re.compile(r"^Facechain-Signer: (.*)$", re.MULTILINE)
 _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
 
 
-class KeystoreError(ReportedError):
+class KeystoreError(ErrorWithValues):
     """A problem with a key file. `diagnostics()` says what is wrong and what to do."""
 
     def __init__(
@@ -74,7 +74,7 @@ class KeystoreError(ReportedError):
         self.advice = advice
 
     def __str__(self) -> str:
-        return format_error(self.what, self.expected, self.got, self.advice)
+        return self._format(self.what, self.advice)
 
 
 class KeyNotFound(KeystoreError):
@@ -147,7 +147,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
         raise KeyFileInvalid(
             f"{path} names public key {info.public.hex()}, but contains the private key of {key.public.hex()}",
             advice="restore it from a backup",
-        )
+        ).with_values(expected=f"the private key of {info.public.hex()}", got=f"that of {key.public.hex()}")
     return key
 
 
@@ -274,7 +274,7 @@ def _kind(path: Path, text: str) -> KeyKind | None:
     if line[1].strip() not in known:
         raise KeyFileInvalid(
             f"{path} says Facechain-Key: {line[1][:SHOWN_CHARACTERS]!r}, but the kind must be {' or '.join(known)}"
-        )
+        ).with_values(expected=f"Facechain-Key: {' or '.join(known)}", got=line[1][:SHOWN_CHARACTERS])
     return KeyKind(line[1].strip())
 
 

@@ -54,5 +54,7 @@ def _load_file(path: Path) -> bytes:
             hint="correct the option, or the setting c2pa_trust or c2pa_tsa_trust, that names it",
         ) from error
     if len(pem) > LIST_BYTES_MAX:
-        raise CertificateError(f"the trust list {path} is larger than the limit of {LIST_BYTES_MAX:,} bytes")
+        raise CertificateError(
+            f"the trust list {path} is larger than the limit of {LIST_BYTES_MAX:,} bytes"
+        ).with_values(expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
     return read_roots(pem, str(path))
