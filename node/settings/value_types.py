@@ -239,9 +239,15 @@ def _key(text: str) -> str:
 
 def _path(value: object) -> Path:
     path = value if isinstance(value, Path) else Path(_string(value))
-    if not path.parts or "\0" in str(path):
+    if not path.parts or "\0" in str(path) or _path_fault(str(path)):
         raise ValueError(value)
     return path.expanduser()
+
+
+def _path_fault(text: str) -> str:
+    """Recognise a Windows path whose backslashes TOML has read as escapes, such as those for a tab."""
+    is_mangled = re.match(r"[A-Za-z]:.*?[\b\t\n\f\r]", text)
+    return "put a Windows path in single quotes, or write it with /" if is_mangled else ""
 
 
 def _chainwork(text: str) -> int:
@@ -288,7 +294,7 @@ def _exact_hex(text: str, size: int) -> bytes:
 
 
 FLAG: Final = SettingType(expected="true or false", read=_flag, text=_flag_from_text, write=bool)
-PATH: Final = SettingType(expected="a path", read=_path)
+PATH: Final = SettingType(expected="a path", read=_path, fault=_path_fault)
 KEY: Final = parsed("a name of letters, digits, '-', '_' and '.', or the absolute path of a key file", _key)
 ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse, _endpoint_fault)
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)

@@ -219,6 +219,7 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
         (f'deny = ["{"a" * 63}"]', "it has 63 digits"),
         ('api_origins = ["https://Museum.example/"]', "write https://museum.example"),
         (r'c2pa_trust = "C:\Users\ann\roots.pem"', "put a path in single quotes, or write it with /"),
+        (r'c2pa_trust = "C:\temp\roots.pem"', "put a Windows path in single quotes"),
         ("mine = True", "write true or false, in lower case"),
         ("listen = 0.0.0.0:7440", "put text in quotes"),
         ("mining_key = alice", "put text in quotes"),
