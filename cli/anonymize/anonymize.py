@@ -207,11 +207,10 @@ def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
 def _release(
     faces: FaceSet, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
 ) -> None:
-    from ...gan.data.identities import PeopleSource
-    from ...gan.data.person_folders import GUESS_WARNING
+    from ...gan.data.person_folders import guess_warning
     from ...media.anonymization import release_k_anonymous
 
-    warning = GUESS_WARNING if faces.people_source is PeopleSource.GUESS else None
+    warning = guess_warning(faces)
     groups = release_k_anonymous(
         faces.images, faces.identities, out, k=k, marker=marker, painter=painter, warning=warning
     )

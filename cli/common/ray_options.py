@@ -37,7 +37,10 @@ def engine_options(
                 help=f"Compute here, or on the workers of a Ray cluster (extra 'ray').{note}",
             ),
             click.option("--workers", type=click.IntRange(1), help=workers_help),
-            click.option("--ray-address", help="Ray cluster to join. [default: one on this machine]"),
+            click.option(
+                "--ray-address",
+                help="Ray cluster to join, or 'local'. [default: RAY_ADDRESS, or else a new one here]",
+            ),
         )
 
     return add

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import PurePosixPath
-from typing import Final
+from typing import Final, NamedTuple
 
 from ..errors import DatasetError
 from .datasets import FaceSet
@@ -31,66 +31,124 @@ _MONTH_NAME: Final = (
     r"|oct(?:ober)?|nov(?:ember)?|dec(?:ember)?)"
 )
 _GAP: Final = r"[-_., ]{1,2}"
-_DATE: Final = (
-    rf"(?<!\d)(?:{_YEAR}{_GAP}\d\d?{_GAP}\d\d?|\d\d?{_GAP}\d\d?{_GAP}{_YEAR}|\d\d([-.])\d\d\1\d\d"
-    rf"|{_YEAR}[-.]{_MONTH}|{_YEAR}{_GAP}{_MONTH_NAME}(?![a-z])|{_YEAR}年\d\d?月"
-    rf"|(?<![a-z])(?:\d\d?{_GAP})?{_MONTH_NAME}{_GAP}(?:\d\d?{_GAP})?{_YEAR})(?!\d)"
+_ANY_MONTH: Final = rf"(?:[1-9]|{_MONTH})"
+_ANY_DAY: Final = rf"(?:[1-9]|{_DAY})"
+_DAY_AND_MONTH: Final = rf"(?:{_ANY_DAY}{_GAP}{_ANY_MONTH}|{_ANY_MONTH}{_GAP}{_ANY_DAY})"
+
+_CERTAIN_DATE: Final = (
+    rf"{_YEAR}年\d\d?月|(?<![a-z])(?:\d\d?{_GAP}{_MONTH_NAME}|{_MONTH_NAME}{_GAP}\d\d?){_GAP}{_YEAR}"
+    rf"|{_YEAR}{_GAP}{_MONTH_NAME}{_GAP}\d\d?"
 )
+
+
+class _DateForm(NamedTuple):
+    """A way to write dates that the names or numbers of people can share. Both patterns are regular expressions."""
+
+    shape: str
+    valid: str
+    may_count: bool = False
+    """Whether its last two digits may be a serial number, as in `2019-01`, `2019-02` and so on."""
+
+
+_DATE_FORMS: Final = (
+    _DateForm(rf"{_YEAR}{_GAP}\d\d?{_GAP}\d\d?", rf"{_YEAR}{_GAP}{_DAY_AND_MONTH}"),
+    _DateForm(rf"\d\d?{_GAP}\d\d?{_GAP}{_YEAR}", rf"{_DAY_AND_MONTH}{_GAP}{_YEAR}"),
+    _DateForm(
+        r"\d\d[-.]\d\d[-.]\d\d", rf"{_DAY_AND_MONTH}[-.]\d\d|\d\d[-.]{_MONTH}[-.]{_DAY}", may_count=True
+    ),
+    _DateForm(rf"{_YEAR}[-.]\d\d(?![-.]\d)", rf"{_YEAR}[-.]{_MONTH}", may_count=True),
+    _DateForm(rf"(?<![a-z])[a-z]+{_GAP}{_YEAR}(?![-.]\d)", rf"{_MONTH_NAME}{_GAP}{_YEAR}"),
+    _DateForm(rf"{_YEAR}{_GAP}[a-z]+(?![a-z])", rf"{_YEAR}{_GAP}{_MONTH_NAME}"),
+)
+
 _OCCASION: Final = re.compile(
-    rf"{_DATE}.*|dcim|\d{{3}}(?:_fuji|_pana|apple|andro|canon|eos\w\w|gopro|media|msdcf|nikon|olymp)"
+    r"dcim|\d{3}(?:_fuji|_pana|apple|andro|canon|eos\w\w|gopro|media|msdcf|nikon|olymp)"
     r"|(?:album|burst|cam|camera|clip|day|event|month|new folder|roll|scene|session|shoot|take|untitled folder"
     r"|video|visit|week)[ _-]?\(?\d+\)?"
 )
-"""Matches a folder that is named after a date, a camera's memory card or a numbered occasion."""
+"""Matches a folder that is named after a camera's memory card or a numbered occasion."""
 
 _PERHAPS_DATE: Final = re.compile(
-    rf"(?:{_YEAR}(?:[_ ]?{_MONTH}{_DAY}?)?(?:[-_ ].*)?|(?:\d\d?{_GAP})?{_MONTH_NAME})"
+    rf"{_YEAR}(?:[_ ]?{_MONTH}{_DAY}?)?(?:[-_. ].*)?|(?:\d\d?{_GAP})?{_MONTH_NAME}(?:{_GAP}{_YEAR})?"
+    r"|\d\d?[-.]\d\d?[-.]\d{2,4}"
 )
 """Matches names such as `2019`, `20190501` or `April`, which a person could have too."""
 
-_VARIANT: Final = re.compile(
-    rf"{_DATE}|(?<=[a-z])[-_ ]{_YEAR}(?:{_MONTH}{_DAY})$|\(\d+\)$|[-_ ]copy(?: \d+)?$"
+_VARIANT: Final = (
+    rf"(?<=[a-z]{{3}})[-_ ]{_YEAR}(?:{_MONTH}{_DAY})$|\(\d+\)$|[-_ ]copy(?: \d+)?$"
     r"|[-_ ](?:day|session|take|visit)[-_ ]?\d+$"
 )
-"""Matches the part by which two folders of one person often differ, as in `Ann (2)` or `Ann 2026-05-01`."""
+"""Matches the part, other than a date, by which two folders of one person often differ, as in `Ann (2)`."""
+
+
+def guess_warning(faces: FaceSet) -> str | None:
+    """Return the warning for a guarantee that rests on people guessed from folder names, or None if it does not."""
+    if faces.people_source is not PeopleSource.GUESS:
+        return None
+    folders = _folders(faces)
+    dated = [folder for folder in folders if _PERHAPS_DATE.fullmatch(normalise_name(folder.name))]
+    if 2 * len(dated) > len(folders):
+        return f"most folders, such as {dated[0]}, could be named after dates, and {GUESS_WARNING}"
+    return GUESS_WARNING
 
 
 def check_folders_are_people(faces: FaceSet) -> None:
     """Raise `DatasetError` if each folder is treated as one person, but the folders' names contradict that.
 
     Examples are folders named after dates, or `Ann` next to `Ann (2)`. Ambiguous names, such as years, are
-    accepted if the user has declared that folders are people.
+    accepted, and `guess_warning` points them out.
     """
     if faces.people_source is PeopleSource.TABLE:
         return
     is_guess = faces.people_source is PeopleSource.GUESS
-    folders = {
-        folder_of(name)
-        for name, who in zip(faces.names, faces.identities, strict=True)
-        if who or not is_guess
-    }
-    for evidence in _evidence(sorted(folder for folder in folders if folder.name), is_guess=is_guess):
+    for evidence in _evidence(_folders(faces), is_guess=is_guess):
         raise DatasetError(
             f"the folders of {faces.source} do not seem to be one per person: {evidence}",
             hint=f"name the people in a {LABELS_NAME} with the columns file and identity",
         )
 
 
+def _folders(faces: FaceSet) -> list[PurePosixPath]:
+    """Return the folders that count as people."""
+    folders = {
+        folder_of(name)
+        for name, who in zip(faces.names, faces.identities, strict=True)
+        if who or faces.people_source is not PeopleSource.GUESS
+    }
+    return sorted(folder for folder in folders if folder.name)
+
+
+def _date_pattern(names: Collection[str]) -> str:
+    """Return a regular expression for what is certainly a date among these names.
+
+    A form counts only if all names of its shape are valid dates: `2019-11` next to `2019-44` is a number, and
+    `Jan 1990` next to `Ann 1991` a person. Names that count up from 01 without a gap may be serial numbers.
+    """
+    forms = [_CERTAIN_DATE]
+    for form in _DATE_FORMS:
+        shape = re.compile(rf"(?<!\d){form.shape}(?!\d)")
+        found = {match[0] for match in map(shape.search, names) if match}
+        ends = {int(text[-2:]) for text in found} if form.may_count else set()
+        is_count = len(ends) > 1 and ends == set(range(1, len(ends) + 1))
+        if found and not is_count and all(re.fullmatch(form.valid, text) for text in found):
+            forms.append(form.shape)
+    return rf"(?<!\d)(?:{'|'.join(forms)})(?!\d)"
+
+
 def _evidence(folders: list[PurePosixPath], *, is_guess: bool) -> Iterator[str]:
     """Yield each reason to think that one person may have several of these folders."""
     names = {folder: normalise_name(folder.name) for folder in folders}
+    date = re.compile(_date_pattern(names.values()))
+    variant = re.compile(f"{date.pattern}|{_VARIANT}")
     for folder, name in names.items():
-        if _OCCASION.fullmatch(name):
+        if date.match(name) or _OCCASION.fullmatch(name):
             yield f"{folder} is named after a date, a camera or an occasion"
         if NO_PERSON.fullmatch(name):
             yield f"{folder} is named after a part of the data"
-    dated = [folder for folder, name in names.items() if _PERHAPS_DATE.fullmatch(name)]
-    if is_guess and 2 * len(dated) > len(folders):
-        yield f"most are named like dates, such as {dated[0]} (if they are people, add --folders-are-people)"
     namesakes: dict[str, dict[str, PurePosixPath]] = defaultdict(dict)
     for folder, name in names.items():
         # Declared folders that differ only in spelling are merged into one person, but guessed ones are not.
-        namesakes[_VARIANT.sub("", name).strip(" _.-")][folder.name if is_guess else name] = folder
+        namesakes[variant.sub("", name).strip(" _.-")][folder.name if is_guess else name] = folder
     for first, *others in (list(alike.values()) for alike in namesakes.values()):
         if others:
             yield f"{first} and {others[0]} seem to be the same person"

@@ -7,17 +7,22 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
-from typing import Any
+from typing import Any, Final
 
 from ..errors import ConfigError, MissingPackageError
 from ..system.install_hints import install_hint
+
+_OWN_CLUSTER: Final = "local"
+"""The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""
+_log: Final = logging.getLogger(__name__)
 
 
 @contextmanager
 def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     """Provide a Ray cluster for the duration of a `with` statement.
 
-    Connect to the cluster at `address`. Without an address, start a local one with `workers` processes.
+    Connect to the cluster at `address`, or else at the variable `RAY_ADDRESS`, and log which one that is. Without
+    either, or for the address `local`, start a cluster on this machine with `workers` processes.
     Meanwhile, what is printed goes to standard error, because Ray prints its warnings, such as about a dead worker.
 
     Raises:
@@ -31,17 +36,27 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         raise MissingPackageError(
             f"Ray is not installed ({error})", hint=f"leave --engine out, or {install_hint('ray')}"
         ) from error
-    # Given no address, Ray would join the cluster that RAY_ADDRESS names, or one that `ray start` left running.
+    origin = "" if address else ", which RAY_ADDRESS names"
+    address = address or os.environ.get("RAY_ADDRESS") or _OWN_CLUSTER
     cluster: dict[str, Any] = {"address": address}
-    if address is None:
-        cluster = {"address": "local", "num_cpus": workers, "include_dashboard": False}
+    if address == _OWN_CLUSTER:
+        cluster |= {"num_cpus": workers, "include_dashboard": False}
+    else:
+        _log.warning("joining the Ray cluster at %s%s", address, origin)
     try:
         ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
-        where, reason = address or "started here", str(error).partition("\n")[0] or type(error).__name__
-        raise ConfigError(f"no Ray cluster answers ({where}: {reason})") from error
+        reason = str(error).partition("\n")[0] or type(error).__name__
+        if address == _OWN_CLUSTER:
+            raise ConfigError(f"no Ray cluster answers (started here: {reason})") from error
+        raise ConfigError(
+            f"no Ray cluster answers ({address}{origin}: {reason})",
+            hint=f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}",
+        ) from error
     with redirect_stdout(sys.stderr):
         try:
+            if address == "auto":
+                _log.warning("the Ray cluster is at %s", ray.get_runtime_context().gcs_address)
             yield
         finally:
             ray.shutdown()

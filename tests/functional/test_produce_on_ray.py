@@ -51,8 +51,7 @@ def produce(trained: dict[str, Path], out: Path) -> list[str]:
 def start(arguments: list[str]) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [*ONLY_LOOPBACK, sys.executable, "-m", "facechain.cli", *arguments],
-        # Only --ray-address names a cluster. Ray's own variable must not send the work elsewhere.
-        env=clean_environment({"RAY_ADDRESS": "unusable://"}),
+        env=clean_environment({"RAY_ADDRESS": ""}),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -10,7 +10,7 @@ from typing import Final
 from ....consensus.audit.privacy_claims import NOT_COVERED, epsilon_warning
 from ...data.datasets import FaceSet
 from ...data.identities import PeopleRule, PeopleSource
-from ...data.person_folders import GUESS_WARNING
+from ...data.person_folders import guess_warning
 from ...model.config import PrivacyUnit
 
 PEOPLE: Final = "dp_people"
@@ -82,7 +82,7 @@ def guess_warnings(unit: PrivacyUnit, faces: FaceSet, training: FaceSet) -> tupl
     part that the run trains on.
     """
     if unit is PrivacyUnit.IDENTITY:
-        return (GUESS_WARNING,) if training.people_source is PeopleSource.GUESS else ()
+        return (warning,) if (warning := guess_warning(training)) else ()
     is_guess = faces.people_source is PeopleSource.GUESS and any(faces.identities)
     return (GUESS_UNUSED,) if unit is PrivacyUnit.IMAGE and is_guess and not any(training.identities) else ()
 

@@ -8,6 +8,7 @@ from click.testing import CliRunner
 
 from facechain.cli.anonymize.anonymize import anonymize
 from facechain.gan.data.aligned_crops import open_people
+from facechain.gan.data.person_folders import guess_warning
 from facechain.gan.errors import DatasetError
 from facechain.media.anonymization import ALIGNED
 from support.faces import made_faces, png
@@ -33,6 +34,9 @@ def release(*arguments):
         ("1.5.2026", "12.5.2026"),
         ("05-01-26", "05-02-26"),
         ("2026-05", "2026-06"),
+        ("2026-05-01", "Ann", "Bo"),
+        ("May 2026", "June 2026"),
+        ("2026 May", "2026 June"),
         ("May 2026", "3 June 2026"),
         ("May 1, 2026", "May 2, 2026"),
         ("100CANON", "101CANON"),
@@ -49,11 +53,25 @@ def test_folders_of_dates_occasions_and_copies_are_refused(folders, is_declared,
     assert "labels.csv" in refusal.value.diagnostics()
 
 
-@pytest.mark.parametrize("folders", [("2019", "2020"), ("20260501", "20260502"), ("April", "June", "Bo")])
-def test_names_that_may_be_dates_need_the_declaration(folders, tmp_path):
-    with pytest.raises(DatasetError, match="add --folders-are-people"):
-        open_people(write(tmp_path, folders))
-    assert len(set(open_people(tmp_path, folders_are_people=True).identities)) == len(folders)
+@pytest.mark.parametrize(
+    "folders",
+    [
+        ("2019", "2020"),
+        ("20260501", "20260502"),
+        ("April", "June", "Bo"),
+        ("2019-4411", "2019-4412"),
+        ("2019-11", "2019-44"),
+        ("2019-01", "2019-02", "2019-03"),
+        ("2019-03-17", "2019-03-58"),
+        ("12-34-56", "10-11-12"),
+        ("Jan_1990", "May_1985", "Ann_1991"),
+    ],
+)
+def test_names_that_may_be_dates_are_warned_of_unless_declared(folders, tmp_path):
+    guessed = open_people(write(tmp_path, folders))
+    assert set(guessed.identities) == set(folders)
+    assert "could be named after dates" in guess_warning(guessed)
+    assert guess_warning(open_people(tmp_path, folders_are_people=True)) is None
 
 
 @pytest.mark.parametrize("folders", [("train", "test"), ("Ann/summer", "Ann/winter", "Bo/spring")])
@@ -71,6 +89,8 @@ def test_a_declaration_does_not_make_parts_of_the_data_people(folders, tmp_path)
         ("Ann_1990-05-01", "Bo_1985-11-30"),
         ("100Alice", "101Berta"),
         ("subject_01", "subject_02"),
+        ("P-2019-01", "P-2019-02"),
+        ("ID_20190501", "ID_20190502"),
     ],
 )
 def test_names_and_numbers_of_people_are_accepted(folders, tmp_path):
