@@ -29,15 +29,16 @@ def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:
     `probe` estimates a face's attributes, such as its pose and age. `sampler` paints a new face from them.
     """
     face, context = torch.zeros(1, 3, 48, 40), torch.zeros(1, 3, 64, 56)
-    write_file(folder / PROBE_FILE, _to_onnx(probe, faces=face))
+    write_file(folder / PROBE_FILE, to_onnx(probe, faces=face))
     write_file(
         folder / PAINTER_FILE,
-        _to_onnx(sampler, values=torch.zeros(1, len(VALUES)), code=torch.zeros(1, CODE), background=context),
+        to_onnx(sampler, values=torch.zeros(1, len(VALUES)), code=torch.zeros(1, CODE), background=context),
     )
     write_file(folder / FORMAT_FILE, json.dumps({"format": FORMAT}).encode() + b"\n")
 
 
-def _to_onnx(network: nn.Module, **inputs: Tensor) -> bytes:
+def to_onnx(network: nn.Module, **inputs: Tensor) -> bytes:
+    """Return the ONNX file of a network, with float16 weights. `inputs` give the names and shapes of its inputs."""
     import onnx
 
     file = io.BytesIO()

@@ -14,16 +14,19 @@ from typing import Final
 import numpy as np
 
 from ...media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
+from ...media.anonymization.model_v1 import ModelV1
 from ...media.anonymization.painter import FacePainter
 from ...media.files.atomic_write import write_file
 from ..data.fairface import Network
 from ..faces.contact_sheets import sample_grid
+from ..json_files import read_document
 from ..malloc_tuning import keep_large_blocks
-from ..model.checkpoints import state_to_resume
+from ..model.checkpoints import load_state, state_to_resume
 from ..model.portrait_file import require_onnx
 from ..training.run_lock import lock_run_folder
 from .assemble_generator import FaceSampler
 from .export import export_networks
+from .format1_export import export_format1_run, is_format1_run
 from .training import Plan, Progress, Training
 from .training_data import Examples, open_training_data
 
@@ -54,6 +57,8 @@ def train_anonymizer(
     compares reconstructions with real faces in dlib's face recogniser. A step then takes about twice as long,
     and the faces become clean much sooner. The recogniser also decides how new faces vary (`latent_spread`).
 
+    A run of release 0.3.0 is not trained further. `resume` exports the model of its last checkpoint.
+
     Raises:
         ConfigError: another process is using `out`; or `out` holds a run and `resume` is false; or `resume`
             is true and `out` holds no matching run.
@@ -64,6 +69,8 @@ def train_anonymizer(
     keep_large_blocks()
     with lock_run_folder(out):
         state = state_to_resume(out, resume=resume)
+        if state is not None and (record := _resume_format1_run(state, data, out)) is not None:
+            return record
         faces = open_training_data(data, detector)
         plan = Plan(
             probe_steps=probe_steps,
@@ -91,8 +98,26 @@ def train_anonymizer(
             **probe_accuracy(painter, faces.validation),
             "model_digest": painter.digest,
         }
-        write_file(out / RECORD_FILE, json.dumps(record, indent=2).encode() + b"\n")
+        _write_record(record, out)
     return record
+
+
+def _resume_format1_run(checkpoint: Path, data: Path, out: Path) -> dict[str, object] | None:
+    """If release 0.3.0 wrote the checkpoint, make sure that `out` has its model, and return the run's summary."""
+    state = load_state(checkpoint)
+    if not is_format1_run(state):
+        return None
+    # A model that 0.3.0 finished stays as it is, because registered images name its digest.
+    finished = read_document(out / RECORD_FILE)
+    if finished and "steps_done" not in finished and all((out / name).is_file() for name in ModelV1.FILES):
+        return finished
+    record = export_format1_run(state, data, out)
+    _write_record(record, out)
+    return record
+
+
+def _write_record(record: Mapping[str, object], out: Path) -> None:
+    write_file(out / RECORD_FILE, json.dumps(record, indent=2).encode() + b"\n")
 
 
 def export_model(training: Training, examples: Examples, out: Path) -> FacePainter:

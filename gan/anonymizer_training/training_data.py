@@ -139,7 +139,11 @@ def open_training_data(data: Path, detector: Network) -> TrainingData:
 
 def open_split(data: Path) -> Split:
     """Read a folder or zip of aligned face crops, and split it by person into training, validation and held-out sets."""
-    rest, held_out = split_by_identity(open_aligned_crops(data), holdout_share=HOLDOUT_SHARE)
+    return split_faces(open_aligned_crops(data))
+
+
+def split_faces(faces: FaceSet) -> Split:
+    rest, held_out = split_by_identity(faces, holdout_share=HOLDOUT_SHARE)
     training, validation = split_by_identity(rest, holdout_share=HOLDOUT_SHARE + VALIDATION_SHARE)
     return Split(training=training, validation=validation, held_out=held_out)
 

@@ -57,7 +57,8 @@ It is below 1 because extreme vectors give odd faces.
 """
 
 _Y, _X = np.mgrid[:SIDE, :SIDE]
-_MASK: Final = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
+MASK: Final = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
+"""True for the pixels of the 64 x 64 face crop that get replaced."""
 _TYPICAL, _SPREAD, _LOWEST, _HIGHEST, _STEP = np.array(
     [
         (0, 0, 0, 180, 135, 115, 0.5, 0.5, 0, 0.5),
@@ -76,7 +77,7 @@ class ModelV1:
 
     FILES: Final = (PROBE_FILE, PAINTER_FILE, BACKDROPS_FILE)
     mask = np.pad(
-        np.pad(_MASK, ((0, CHIN_ROWS), (0, 0)), mode="edge"), ((MARGIN, MARGIN - CHIN_ROWS), (MARGIN, MARGIN))
+        np.pad(MASK, ((0, CHIN_ROWS), (0, 0)), mode="edge"), ((MARGIN, MARGIN - CHIN_ROWS), (MARGIN, MARGIN))
     )
     paints_profiles = False
 
@@ -89,9 +90,7 @@ class ModelV1:
         shown = without_face(crop) if blind else crop
         values = (self._estimate(shown) + mirrored(self._estimate(shown[:, ::-1]))) / 2
         if not blind:
-            cheeks = crop[CHEEKS].astype(np.float32)
-            left, right = (half.mean() for half in np.split(cheeks, 2, axis=1))
-            values[TONE] = (right - left) / (right + left + 1), *cheeks.mean(axis=(0, 1))
+            values[TONE] = measure_tone(crop)
         return np.asarray(np.round(np.clip(values, _LOWEST, _HIGHEST) / _STEP) * _STEP, dtype=np.float32)
 
     def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
@@ -100,14 +99,12 @@ class ModelV1:
             leaning = 2 * values[column] - 1
             values[column] = (1 + factor * np.sign(leaning) * np.sqrt(np.abs(leaning))) / 2
         window = self._painter(
-            surroundings=to_planes(without_face(surroundings[CROP])[None, *WINDOW]),
-            skin=to_planes(np.rint(values[None, None, None, SKIN].clip(0, 255)).astype(np.uint8)),
-            values=((values - _TYPICAL) / _SPREAD)[None],
+            **painter_inputs(surroundings[None, *CROP], values[None]),
             code=rng.normal(0, CODE_SPREAD, (1, CODE)).astype(np.float32),
         )
-        result[CROP][_MASK] = to_pixels(window)[0, _MASK[WINDOW]]
+        result[CROP][MASK] = to_pixels(window)[0, MASK[WINDOW]]
         below, chin = result[-MARGIN:, CROP[1]], cv2.blur(result[CROP][-1:], (5, 1))
-        fade = (np.linspace(0.7, 0, MARGIN) ** 2)[:, None, None] * _MASK[-1, :, None]
+        fade = (np.linspace(0.7, 0, MARGIN) ** 2)[:, None, None] * MASK[-1, :, None]
         below[:] = np.rint(fade * chin + (1 - fade) * below)
         return result
 
@@ -118,12 +115,32 @@ class ModelV1:
         return np.asarray(np.clip(enlarged(self._backdrops[chosen]) * gain, 0, 255), dtype=np.uint8)
 
     def _estimate(self, crop: Crops) -> Floats:
-        estimates = self._probe(crops=to_planes(crop[None]))[0]
-        values: Floats = estimates * _SPREAD + _TYPICAL
-        values[ATTRIBUTES] = (1 + np.tanh(estimates[ATTRIBUTES] / 2)) / 2
-        return values
+        return read_estimates(self._probe(crops=to_planes(crop[None]))[0])
+
+
+def read_estimates(estimates: Floats) -> Floats:
+    """Convert the output of the network that estimates face attributes, for one face or several, to attributes."""
+    values: Floats = estimates * _SPREAD + _TYPICAL
+    values[..., ATTRIBUTES] = (1 + np.tanh(estimates[..., ATTRIBUTES] / 2)) / 2
+    return values
+
+
+def measure_tone(crop: Crops) -> Floats:
+    """Measure the lighting and skin colour of one face crop: the `TONE` columns of its attributes."""
+    cheeks = crop[CHEEKS].astype(np.float32)
+    left, right = (half.mean() for half in np.split(cheeks, 2, axis=1))
+    return np.array([(right - left) / (right + left + 1), *cheeks.mean(axis=(0, 1))], dtype=np.float32)
+
+
+def painter_inputs(crops: Crops, values: Floats) -> dict[str, Floats]:
+    """Return what the painting network takes besides random numbers. It has no pixel of the replaced area."""
+    return {
+        "surroundings": to_planes(without_face(crops)[:, *WINDOW]),
+        "skin": to_planes(np.rint(values[:, None, None, SKIN].clip(0, 255)).astype(np.uint8)),
+        "values": (values - _TYPICAL) / _SPREAD,
+    }
 
 
 def without_face(crop: Crops) -> Crops:
     """Return a face crop, or several, in which the area that the model replaces is painted grey."""
-    return np.where(_MASK[..., None], np.uint8(128), crop)
+    return np.where(MASK[..., None], np.uint8(128), crop)

@@ -5,6 +5,8 @@ data.tar.xz     what it stored
 expected.json   what it answered about that data; `check.py` describes the format
 paths.json      if surface.json has only the declared API: every module with its public top-level names. Under
                 `removed` are the internal ones that were deleted since, each with the reason
+
+Other files are described by the test that reads them.
 """
 
 import json
