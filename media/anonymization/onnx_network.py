@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 
 import numpy as np
 
-from ..errors import ConfigError
+from ..errors import ConfigError, MissingPackageError
 from .crop_geometry_and_attributes import Floats
 
 PROBE_FILE: Final = "probe.onnx"
@@ -35,6 +35,7 @@ class OnnxNetwork:
 
     Raises:
         ValueError: `content` is not a network that ONNX Runtime can run.
+        MissingPackageError: ONNX Runtime is not installed.
     """
 
     threads: ClassVar[int] = 1
@@ -115,7 +116,13 @@ def _runtime_without_telemetry() -> ModuleType:
     Its official builds do both by default, starting at import.
     """
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
-    runtime = import_module("onnxruntime")
+    try:
+        runtime = import_module("onnxruntime")
+    except ModuleNotFoundError as error:
+        raise MissingPackageError(
+            f"ONNX Runtime is not installed ({error}), and anonymising and ONNX generators need it",
+            hint="see 'Without ONNX Runtime' under 'Install facechain' in the manual",
+        ) from error
     runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
     return runtime
 

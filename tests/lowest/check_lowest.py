@@ -51,7 +51,7 @@ def main() -> int:
 
 def packages(extras: str) -> list[str]:
     """Name what the base package and the extras (a pattern) require, each with its installed version."""
-    pattern = rf"([\w-]+)[^;]*(; extra == '({extras})')?"
+    pattern = rf"([\w-]+)[^;]*(; extra == '({extras})'|;(?!.*extra).*)?"
     names = [match[1] for text in requires("facechain-node") or () if (match := re.fullmatch(pattern, text))]
     return [f"{name} {version(name)}" for name in names]
 
