@@ -67,7 +67,7 @@ class Signer:
         try:
             builder.sign(native, media_type, io.BytesIO(data), draft)
         except c2pa.C2paError as error:
-            raise SigningError(f"the manifest was not signed: {error}") from error
+            raise SigningError(f"the manifest was not signed: {error}").with_values(got=str(error)) from error
         stamp = None if self._authority is None else self._authority.stamp
         signed = finish_manifest(draft.getvalue(), sign, stamp)
         self._read_back(signed)
@@ -178,6 +178,9 @@ class CommandKey:
             raise CertificateError(
                 f"the signing command {self.command[0]} wrote {len(output)} bytes that are not a signature "
                 f"by the key of {self._certificates.name}'s certificate"
+            ).with_values(
+                expected=f"a signature by the key of {self._certificates.name}'s certificate",
+                got=f"{len(output)} bytes that are not such a signature",
             )
         return signature
 
