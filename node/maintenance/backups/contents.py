@@ -17,6 +17,7 @@ import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +36,7 @@ SAVED_NAMES: Final = ("genesis.json", *(item.saved_as or item.name for item in I
 
 _DATA_FILE: Final = f"store/{DATA_NAME}"
 _IMAGE: Final = re.compile(r"objects/(?:.+/)?([0-9a-f]{64})")
+_NAMED_MAX: Final = 3
 _READ_BYTES: Final = 1 << 20
 
 
@@ -76,7 +78,11 @@ class Inspection:
         """Return a clause that says what is wrong, and names the first few files."""
         if self.is_unfinished:
             return "it is unfinished ('db backup' was interrupted, or is still running)"
-        return join_names([f"{name} {fault}" for name, fault in self.faults.items()])
+        named = ", ".join(f"{name} {fault}" for name, fault in islice(self.faults.items(), _NAMED_MAX))
+        count = len(self.faults)
+        return (
+            named if count <= _NAMED_MAX else f"{count:,} files are missing or damaged; for example, {named}"
+        )
 
     def require_whole(self) -> None:
         """Raise BackupDamage if anything is wrong."""

@@ -223,3 +223,9 @@ def test_a_backup_that_is_used_as_a_data_directory_is_not_damaged(backup, capsys
 def test_a_backup_of_a_later_format_is_refused(backup, capsys):
     (backup / MARKER).write_text('{"format": "facechain-backup-2"}')
     assert "use the release that made the backup" in refusal(capsys, backup)
+
+
+def test_many_damaged_files_are_counted(backup, capsys):
+    for name in ("objects", "tokens"):
+        shutil.rmtree(backup / name)
+    assert "4 files are missing or damaged" in refusal(capsys, backup)
