@@ -161,7 +161,7 @@ def anonymize_files(
             there is none, or with `decisions` one beside that file. With it, `marker` also signs earlier results.
         workers: the number of worker processes. By default all cores work, unless `detector` is your own.
         engine: `"ray"` runs the workers on a Ray cluster, instead of `"local"`.
-        ray_address: the Ray cluster to join. By default one is started on this machine.
+        ray_address: the Ray cluster to join. By default the one in `RAY_ADDRESS`, or else a new one on this machine.
         on_progress: called with the name of the step, the number of the image and the total.
         on_left_out: called for each folder or archive that also has non-image files. Those are never copied.
 
