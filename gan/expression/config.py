@@ -214,7 +214,7 @@ FER_COMPACT: Final = ExpressionConfig(
     bf16=True,
     seed=0,
 )
-"""A preset that trains in minutes on one CPU core. docs/expression.md has its results."""
+"""A preset that trains in minutes on one CPU core."""
 
 FER_WIDE: Final = dataclasses.replace(
     FER_COMPACT,

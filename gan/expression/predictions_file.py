@@ -1,4 +1,4 @@
-"""Read and write `expressions.jsonl`: a header line, then one line of predictions per image (docs/expression.md).
+"""Read and write `expressions.jsonl`: a header line, then one line of predictions per image (docs/formats.md).
 
 A batch folder may contain this file as off-chain metadata. Readers check it against the images' hashes. This
 module does not need torch.

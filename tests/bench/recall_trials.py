@@ -2,7 +2,7 @@
 
 All begin with the generator of release 0.1.0 and a new discriminator. Each is measured against the people that training
 never saw, with as many generated faces as there are of them. One JSON line for each trial, after three that give the
-scale. docs/science.md has the results. A seed takes 80 minutes of one core, so `make bench` leaves this out.
+scale. None had much effect. A seed takes 80 minutes of one core, so `make bench` leaves this out.
 
 Run: python tests/bench/recall_trials.py FACES [--seed N] [--images N]
 """

@@ -23,6 +23,7 @@ from pathlib import Path
 
 import pytest
 from huggingface_hub import try_to_load_from_cache
+from PIL import Image
 
 from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.media.anonymization.detection import yunet
@@ -36,8 +37,6 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 ANY_TEXT = r"(?:.|\n(?=  ))*?"
 """What `…` stands for. A wrapped line continues with an indent."""
 PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
-OWN_PHOTOGRAPHS = re.compile(r"--(out|data) faces|own-batch")
-"""Matches the steps of the producer's tutorial that need real photographs."""
 OWN_HOST = ("unshare", "--net", "--pid", "--mount-proc", "--kill-child")
 """A shell that starts like this has ports of its own, and takes all its processes with it when it ends."""
 
@@ -66,6 +65,11 @@ def steps_of(name: str, folder: Path = TUTORIALS) -> list[Step]:
         if named := re.search(r"exit\scode\s(?:is\s)?(\d+)", after):
             steps[-1].exit_code = int(named[1])
     return steps
+
+
+def shell_steps_of(guide: str) -> list[Step]:
+    """Return the steps of a guide, whose Python blocks are illustrations and not steps."""
+    return [step for step in steps_of(guide, ROOT / "docs") if not step.commands.startswith("cat > ")]
 
 
 def find(lines: str, output: str) -> re.Match[str] | None:
@@ -176,12 +180,16 @@ def test_network(tmp_path: Path) -> None:
             assert "checkpoint create" not in reader.follow(step)
 
 
-@pytest.mark.parametrize("name", ["produce", "mark"])
-def test_on_a_test_network(name: str, tmp_path: Path) -> None:
+def test_mark(tmp_path: Path) -> None:
     with terminal(tmp_path, is_warm=True) as reader:
-        for step in steps_of(name):
-            if not OWN_PHOTOGRAPHS.search(step.commands):
-                reader.follow(step)
+        for step in steps_of("mark"):
+            reader.follow(step)
+
+
+def test_produce(tmp_path: Path) -> None:
+    with terminal(tmp_path, is_warm=True) as reader:
+        for step in shell_steps_of("producer"):
+            reader.follow(step)
 
 
 @pytest.mark.skipif(
@@ -191,20 +199,25 @@ def test_on_a_test_network(name: str, tmp_path: Path) -> None:
 def test_produce_from_own_photographs(tmp_path: Path) -> None:
     provide_detector(tmp_path / "hub")
     with terminal(tmp_path) as reader:
-        for step in steps_of("produce"):
-            if step.commands.startswith("facechain crop"):
-                reader.follow(Step(f"ln -s '{Path(PHOTOS).resolve()}' photos\n"))
+        reader.follow(Step(f"ln -s '{Path(PHOTOS).resolve()}' photos\n"))
+        start_network = shell_steps_of("producer")[:2]
+        for step in (*start_network, *shell_steps_of("training-privacy")):
             reader.follow(step)
 
 
 def test_anonymize(tmp_path: Path) -> None:
-    """Without the detector, the steps that write or read the folders `preview/` and `public/` are left out."""
+    """The reader's photograph is a generated face. Without the detector, `anonymize` gets `--aligned`."""
     has_detector = provide_detector(tmp_path / "hub")
     with terminal(tmp_path, is_warm=True) as reader:
-        for step in steps_of("anonymize"):
-            if has_detector or not re.search("preview/|public/", step.commands):
-                reader.follow(step)
-    assert (tmp_path / "anonymize-tutorial/preview/contact-sheet.html").exists() == has_detector
+        reader.follow(Step("facechain generate --count 1 --first 5 --seed tutorial --out faces\n"))
+        (tmp_path / "photos").mkdir()
+        with Image.open(tmp_path / "faces/00000005.png") as face:
+            face.resize((96, 96)).save(tmp_path / "photos/party.jpg")
+        for step in shell_steps_of("anonymize"):
+            if not has_detector:
+                step.commands = step.commands.replace("facechain anonymize", "facechain anonymize --aligned")
+            reader.follow(step)
+    assert (tmp_path / "public/contact-sheet.html").exists()
 
 
 def test_readme(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
 """Reads and writes the decisions file, which says what to do with single faces and rectangles of photographs.
 
-The review page saves its decisions in this format, and a program can supply its own. `docs/review.md`
+The review page saves its decisions in this format, and a program can supply its own. `docs/formats.md`
 describes it. The file tells where real faces are, so it must not be published.
 """
 

@@ -24,22 +24,13 @@ def test_the_record_bears_the_documents_hash_and_the_document_the_generators() -
 
 def test_the_card_has_the_measured_distances() -> None:
     measures = [MetricResult.from_json(item) for item in TOLD["measures"]]
-    distances = [measure for measure in measures if measure.space and measure.left.startswith("generated")]
-    assert {"fd_efficientnet_lite0", "fd_dlib_face"} <= {measure.name for measure in distances}
-    for measure in distances:
-        (row,) = [line for line in CARD.splitlines() if line.startswith(f"| `{measure.name}` |")]
-        shown = float(row.split("**")[1])
-        assert abs(shown - measure.value) <= 0.006 * abs(measure.value)
-        if measure.low is not None and measure.high is not None:
-            low, high = (float(part) for part in row.split("|")[3].split(" to "))
-            assert abs(low - measure.low) <= 0.006 * abs(measure.low)
-            assert abs(high - measure.high) <= 0.006 * abs(measure.high)
+    distances = {one.name: one.value for one in measures if one.space and one.left.startswith("generated")}
+    for name in ("fd_efficientnet_lite0", "fd_dlib_face"):
+        assert f"`{name}` of **{distances[name]:.3g}**" in CARD
 
 
-def test_the_card_has_the_discriminators_matrix_and_says_that_its_state_is_kept() -> None:
+def test_the_card_has_the_discriminators_result_and_says_that_its_state_is_kept() -> None:
     told = DiscriminatorMetrics.from_json(TOLD["discriminator"])
-    assert f"| {told.true_real:,} | {told.false_fake:,} |" in CARD
-    assert f"| {told.false_real:,} | {told.true_fake:,} |" in CARD
     assert f"**{told.auc:.3f}** ({told.auc_interval[0]:.3f} to {told.auc_interval[1]:.3f};" in CARD
     assert "**not published**" in CARD
     assert TOLD["training_state"].startswith("not published")
