@@ -71,7 +71,7 @@ test: $(VENV)/.dev ## all tests, on all cores (10 to 15 minutes on two)
 	  echo 'make test: no right to make network namespaces, or no iproute2 or iptables, so the tests on hosts of their own are left out (as root: apt-get install iproute2 iptables)' >&2; \
 	  marks="$$marks and not netns"; \
 	fi; \
-	$(BIN)/pytest -n $(WORKERS) --warm-workers $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
 test-fast: $(VENV)/.dev ## the unit tests that are not marked slow, without torch, browsers or processes (under 2 minutes)
 	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \

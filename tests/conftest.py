@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from facechain.node.keys import pkcs8
-from support.warm_start import warm_facechain, warm_worker
+from support.warm_start import use_real_program, warm_facechain
 
 # Before anything loads OpenMP, and for child processes, too: threads that wait for each other on cores that other work
 # holds make tiny matrices take minutes. Numba, which UMAP uses, would raise OpenMP's number of threads for torch as well.
@@ -53,9 +53,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--seeds", type=int, default=SEEDS_DEFAULT, help="runs of each simulation (tests/simulation)"
     )
     parser.addoption(
-        "--warm-workers",
+        "--real-program",
         action="store_true",
-        help="import torch once for all workers (support/warm_start.py)",
+        help="start the real facechain for every command, instead of a warm one (support/warm_start.py)",
     )
     parser.addoption(
         "--facechain", help="virtual environment whose facechain tests/released checks (default: this one)"
@@ -65,25 +65,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 USER_FOLDERS = ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME")
 
 
-def share_dataclass_bytecode(config: pytest.Config) -> None:
-    """Turn on `support/dataclass_cache` for all child processes."""
-    cache = tempfile.TemporaryDirectory(prefix="facechain-dataclasses-", ignore_cleanup_errors=True)
-    config.add_cleanup(cache.cleanup)
-    paths = (str(Path(__file__).parent / "support" / "dataclass_cache"), os.environ.get("PYTHONPATH"))
-    os.environ.update(DATACLASS_CACHE=cache.name, PYTHONPATH=os.pathsep.join(filter(None, paths)))
-
-
 def pytest_configure(config: pytest.Config) -> None:
     """Let Ctrl-C reach what the tests start, even where a shell runs the tests in the background.
 
     Such a shell has its children ignore SIGINT, and they hand that on to their own.
     """
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    if config.getoption("numprocesses", None):
-        share_dataclass_bytecode(config)
+    if config.getoption("real_program"):
+        use_real_program()
+    elif config.getoption("numprocesses", None):
         warm_facechain()  # before xdist starts its workers, so that they share it
-        if config.getoption("warm_workers"):
-            config.option.tx = [warm_worker()] * len(config.option.tx)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -94,7 +85,6 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
     finally:
         gc.freeze()
-        gc.set_threshold(50_000)
         gc.enable()
 
 

@@ -8,14 +8,14 @@ and takes the command along if it is killed.
 All commands share the server's hash seed, limits and namespaces, and skip most of the interpreter's shutdown. Tests of
 those, of imports, or of the program's own process id must start `facechain` in the usual way.
 
-The second server also starts the workers of xdist. Each of them would otherwise spend ten seconds on imports.
+A warm command cannot show a missing import, or a variable that is read at import. `pytest --real-program` therefore
+starts the real program wherever a test asks for a warm one.
 """
 
 import atexit
 import gc
 import marshal
 import os
-import shlex
 import signal
 import socket
 import subprocess
@@ -31,6 +31,7 @@ from typing import NoReturn
 
 PROGRAM_VARIABLE = "WARM_FACECHAIN"
 """Names the program, so that the workers of xdist use the servers of their controller."""
+REAL_PROGRAM = Path(sys.executable).with_name("facechain")
 TORCH_COMMANDS = ("attest", "cluster", "evaluate", "expression", "generate", "produce", "report", "train")
 NODE_MODULES = (
     "facechain.node.run",
@@ -58,7 +59,7 @@ LIBRARIES = (
 """Slow imports of the producer's commands and tests. torch imports `_dynamo` for the first optimiser."""
 HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 """Makes glibc's heap use huge pages where Linux offers them. Work on large arrays then causes fewer page faults."""
-WORKER_ARGUMENT = "--xdist-worker"
+SOURCE_ARGUMENT = "--python-source"
 """With this first argument, the program runs the Python code in its last argument."""
 REQUEST_BYTES_MAX = 2**18
 
@@ -83,6 +84,11 @@ os._exit(code)
 """
 
 
+def use_real_program() -> None:
+    """Make `warm_facechain` return the installed program, and `warm_python` a new interpreter."""
+    os.environ[PROGRAM_VARIABLE] = str(REAL_PROGRAM)
+
+
 def warm_facechain() -> Path:
     """Return the program, which has `python` beside it. The first call starts servers that end with this process."""
     if PROGRAM_VARIABLE not in os.environ:
@@ -90,7 +96,7 @@ def warm_facechain() -> Path:
         atexit.register(folder.cleanup)
         scripts = {
             "facechain": CLIENT.format(
-                python=sys.executable, folder=folder.name, torch_commands=(*TORCH_COMMANDS, WORKER_ARGUMENT)
+                python=sys.executable, folder=folder.name, torch_commands=(*TORCH_COMMANDS, SOURCE_ARGUMENT)
             ),
             "python": f'#!/bin/sh\nexec "{sys.executable}" "$@"\n',
         }
@@ -103,14 +109,12 @@ def warm_facechain() -> Path:
     return Path(os.environ[PROGRAM_VARIABLE])
 
 
-def warm_worker() -> str:
-    """Return the value of xdist's option `--tx` for a worker that has the slow libraries imported already."""
-    return f"popen//python={shlex.quote(str(warm_facechain()))} {WORKER_ARGUMENT}"
-
-
 def warm_python(source: str) -> list[str]:
     """Return a command like `python -c source`, for a process that has the slow libraries imported already."""
-    return [str(warm_facechain()), WORKER_ARGUMENT, source]
+    program = warm_facechain()
+    return (
+        [sys.executable, "-c", source] if program == REAL_PROGRAM else [str(program), SOURCE_ARGUMENT, source]
+    )
 
 
 def _start_server(folder: str, name: str) -> None:
@@ -220,7 +224,7 @@ def _run(request: bytes, streams: list[int]) -> NoReturn:
         tempfile.tempdir = None
         os.chdir(folder)
         os.umask(mask)
-        code = _run_worker(arguments[-1]) if WORKER_ARGUMENT in arguments else _run_command(arguments)
+        code = _run_source(arguments[-1]) if SOURCE_ARGUMENT in arguments else _run_command(arguments)
         threading._shutdown()
         atexit._run_exitfuncs()
         sys.stdout.flush()
@@ -230,7 +234,7 @@ def _run(request: bytes, streams: list[int]) -> NoReturn:
     os._exit(code)
 
 
-def _run_worker(source: str) -> int:
+def _run_source(source: str) -> int:
     exec(source, {"__name__": "__main__"})
     return 0
 
