@@ -158,10 +158,13 @@ class LazyGroup(click.Group):
 
 def load(entry: CommandEntry) -> click.Command:
     """Import and return the click command that `entry` names."""
+    from .help_pages import use_plain_help
+
     module, _, attribute = entry.target.partition(":")
     command = getattr(import_module(f"{__package__.rpartition('.')[0]}.{module}"), attribute)
     if not isinstance(command, click.Command):
         raise TypeError(f"{entry.target} is not a click command")
+    use_plain_help(command)
     return command
 
 

@@ -23,6 +23,7 @@ from ..common.output import columns, emit
 from ..common.submit_statement import Signing, statement_options
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
+from ..help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
     from ...consensus.payloads import RoleProposal
@@ -48,11 +49,17 @@ def role() -> None:
 
 
 @role.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--grant", "--revoke", "--key", "--wait"],
+        "Details of the change": ["--name", "--note", "--suspect-since", "--encryption-key"],
+        "Node": ["--api", "--timeout", "--passphrase-file"],
+    },
     epilog=examples(
         "facechain role propose --grant producer 6f1c…9a --name 'Example Lab' --key alice",
         "facechain role propose --revoke submitter 6f1c…9a --suspect-since 1200 --key alice --wait 1",
         "facechain role propose --grant viewer 6f1c…9a --encryption-key 03ab…71 --key alice",
-    )
+    ),
 )
 @click.argument("role_name", metavar="ROLE", type=click.Choice(ROLE_NAMES))
 @click.argument("subject")

@@ -16,6 +16,7 @@ from ..common.output import emit, say
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.submit_image_batch import bars
 from ..errors import UsageError
+from ..help_pages import USUAL, SectionedCommand
 from .face_options import FaceOptions, face_options
 from .output_options import output_options
 from .report import counted, print_report
@@ -41,15 +42,19 @@ class _PathOrUrl(click.Path):
 
 @click.command(
     short_help="Replace the faces in photographs with synthetic ones.",
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--out", "--review", "--decisions", "--cover", "--no-replace", "--sensitivity"],
+        "Detector": ["--detector", "--also-detector"],
+        "New faces": ["--no-steering", "--stand-ins", "--weights"],
+        "Files of the results": ["--max-size", "--format", "--quality", "--keep-credit"],
+        "Data sets of face crops": ["--aligned", "--k", "--folders-are-people"],
+        "Signing": ["--mark", "--certificate", "--certificate-key", "--sign-command", "--time-stamp"],
+        "Workers": ["--workers", "--engine", "--ray-address"],
+    },
     epilog=examples(
-        "facechain anonymize photos/ --out public/",
         "facechain anonymize photos/ --out public/ --review",
         "facechain anonymize photos/ --out public/ --no-replace --cover blur --sensitivity high",
-        "facechain anonymize photos/ --out web/ --max-size 1600 --format jpeg --quality 85",
-        "facechain anonymize photos.zip --out public/ --detector yunet.onnx --mark",
-        "facechain anonymize portraits/ --out public/ --stand-ins generated/",
-        "facechain anonymize s3://photos/raw --out s3://photos/public --engine ray --ray-address HOST:PORT",
-        "facechain anonymize crops/ --out public/ --aligned --no-steering",
         "facechain anonymize crops/ --out public/ --aligned --k 10",
     ),
 )

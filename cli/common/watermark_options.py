@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
+from ..help_pages import SectionedCommand
 from .options import bundle_options, folder_option
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ KINDS: Final = (OWN, TRUSTMARK)
 Command = TypeVar("Command", bound=Callable[..., object])
 
 
-class WatermarkCommand(click.Command):
+class WatermarkCommand(SectionedCommand):
     """A click command whose `--watermark` option may be given without a value. Use it with `watermark_options`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:

@@ -18,6 +18,7 @@ from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
 from ..common.trusted_network import trusted_network
 from ..common.watermark_options import OWN, WatermarkCommand, watermark_options
+from ..help_pages import USUAL
 
 if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
@@ -30,13 +31,22 @@ if TYPE_CHECKING:
 
 @click.command(
     cls=WatermarkCommand,
+    sections={
+        USUAL: ["--out", "--watermark", "--model", "--model-version", "--remove-prompts", "--source-type"],
+        "What the manifest names": ["--author", "--network", "--model-weights", "--generator"],
+        "Watermark": [
+            "--watermark-strength",
+            "--watermark-optional",
+            "--keep-other-watermark",
+            "--trustmark-models",
+            "--api",
+        ],
+        "Signing": ["--certificate", "--certificate-key", "--sign-command", "--time-stamp"],
+    },
     epilog=examples(
         "facechain mark face.png --out marked/",
-        "facechain mark faces/ --out marked/ --author alice --model sdxl --model-version 1.0",
-        "facechain mark faces/ --out marked/ --watermark --remove-prompts",
-        "facechain mark inpainted.jpg --out marked/ --source-type composite",
-        "facechain mark faces/ --out marked/ --certificate chain.pem --certificate-key key.pem "
-        "--time-stamp http://tsa.example",
+        "facechain mark faces/ --out marked/ --watermark --author alice --model sdxl --remove-prompts",
+        "facechain mark faces/ --out marked/ --certificate chain.pem --certificate-key key.pem",
     ),
 )
 @click.argument(

@@ -24,6 +24,7 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, say
 from ..errors import CheckFailedError, RefusedError, UsageError
+from ..help_pages import USUAL, SectionedCommand
 from .network_upgrade import upgrade
 
 if TYPE_CHECKING:
@@ -53,11 +54,25 @@ network.add_command(upgrade)
 
 
 @network.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: [
+            "--name",
+            "--admin",
+            "--producer",
+            "--reserve-producer",
+            "--submitter",
+            "--out",
+            "--dry-run",
+            "--passphrase-file",
+        ],
+        "Parameters of the chain": ["--preset", "--param", "--protocol", "--time-ms"],
+    },
     epilog=examples(
-        "facechain network init --name faces --admin alice --producer alice --out genesis.json",
-        "facechain network init --name faces --admin alice --admin 6f1c…9a --param quorum=2 --out genesis.json",
-        "facechain network init --name trial --admin a --producer a --preset test --out genesis.json",
-    )
+        "facechain network init --name trial --admin alice --producer alice --preset test --out genesis.json",
+        "facechain network init --name faces --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
+        "    --producer miner --reserve-producer reserve --out genesis.json",
+    ),
 )
 @click.option("--name", required=True, help="Name of the network.")
 @click.option(

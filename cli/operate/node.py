@@ -15,6 +15,7 @@ from ...node.interpreter_tuning import tuned_interpreter
 from ..common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from ..common.options import examples, file_option, list_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
+from ..help_pages import USUAL, SectionedCommand
 from .api_token_commands import token
 from .hidden_images import picture
 from .node_status_and_stop import status, stop
@@ -37,12 +38,18 @@ node.add_command(picture)
 
 
 @node.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--genesis", "--peers", "--data-dir"],
+        "Addresses": ["--listen", "--advertise", "--api"],
+        "Mining": ["--mine", "--mining-key", "--passphrase-file", "--mining-workers"],
+        "Settings and log": ["--config", "--print-config", "--log-level", "--log-json"],
+    },
     epilog=examples(
-        "facechain node start --genesis genesis.json",
-        "facechain node start --peers 192.0.2.1:7440,node.example.org:7440",
+        "facechain node start --genesis genesis.json --peers 192.0.2.1:7440,node.example.org:7440",
         "facechain node start --mine --mining-key alice --passphrase-file /run/secrets/alice",
         "facechain node start --print-config",
-    )
+    ),
 )
 @node_settings_options
 @file_option(

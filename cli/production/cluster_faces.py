@@ -11,18 +11,25 @@ from ..common.generator_options import report_ingest_statistics
 from ..common.options import examples, json_option, path_option
 from ..common.output import columns, emit, facts, plain, say
 from ..common.progress import progress_bar
+from ..help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import Clustering, ClusteringOptions
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--images", "--out", "--clusters", "--cluster-by", "--umap"],
+        "Finding the faces": ["--framing", "--detector"],
+        "Small clusters": ["--k-min-cluster-size", "--small-clusters"],
+        "k-means": ["--components", "--cluster-backend", "--seed"],
+    },
     epilog=examples(
         "facechain cluster --images faces/ --out clusters/",
         "facechain cluster --images faces/ --cluster-by face --clusters 8 --out clusters/",
-        "facechain cluster --images faces.zip --clusters 25 --out clusters/ --json",
         "facechain cluster --images faces.npy --clusters 0 --umap --out clusters/",
-    )
+    ),
 )
 @path_option(
     "--images",

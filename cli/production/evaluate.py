@@ -24,6 +24,7 @@ from ..common.options import (
 )
 from ..common.output import emit, say
 from ..common.progress import bars
+from ..help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
     from ...gan.metrics.evaluate import Evaluation
@@ -36,11 +37,17 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--generator", "--data", "--count", "--network", "--out", "--device"],
+        "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside"],
+        "Weights": ["--checkpoint", "--inception-weights", "--resnet-weights", "--dinov2-weights"],
+    },
     epilog=examples(
         "facechain evaluate --data faces.zip --count 5000",
-        "facechain evaluate --data faces.zip --count 2000 --network dinov2",
-        "facechain evaluate --checkpoint run/ --data faces.zip --network inception --inception-weights pt_inception.pth",
-    )
+        "facechain evaluate --generator run/ --data faces.zip --count 2000 --network dinov2",
+        "facechain evaluate --data faces.zip --network inception --inception-weights pt_inception.pth",
+    ),
 )
 @_generator_options
 @path_option(

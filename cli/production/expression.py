@@ -18,6 +18,7 @@ from ..common.output import emit, say, show_json
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
+from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.expression import (
     distribution_content,
     distribution_lines,
@@ -55,10 +56,16 @@ def expression() -> None:
 
 
 @expression.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--data", "--out", "--preset", "--images", "--resume", "--device", "--dry-run"],
+        "Initial weights": ["--from", "--resnet-weights"],
+        "Details of the run": ["--learning-rate", "--decay-share", "--seed", "--checkpoint-images"],
+    },
     epilog=examples(
         "facechain expression train --data fer2013.zip --out run",
         "facechain expression train --data fer2013.zip --out run --resume",
-    )
+    ),
 )
 @path_option(
     "--data",

@@ -33,6 +33,7 @@ from ..common.ray_options import EngineOptions, engine_options
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
+from ..help_pages import USUAL
 from ..output_formatting.submission import receipt_lines
 from .image_source import ImageSource, SourceOptions
 
@@ -119,10 +120,42 @@ class _BatchOptions:
 
 @click.command(
     cls=WatermarkCommand,
+    sections={
+        USUAL: ["--generator", "--count", "--out", "--key", "--wait", "--submit", "--seed", "--device"],
+        "Generator": ["--per-person", "--with", "--checkpoint", "--micro-batch", "--model-statement"],
+        "Faces or a model of your own": [
+            "--images",
+            "--model",
+            "--model-version",
+            "--model-weights",
+            "--terms",
+        ],
+        "Release filter": ["--reference", "--filter", "--false-match-rate", "--holdout-share"],
+        "Clusters": [
+            "--clusters",
+            "--cluster-by",
+            "--framing",
+            "--detector",
+            "--k-min-cluster-size",
+            "--small-clusters",
+            "--cluster-backend",
+        ],
+        "Marks": [
+            "--mark",
+            "--watermark",
+            "--trustmark-models",
+            "--certificate",
+            "--certificate-key",
+            "--sign-command",
+            "--time-stamp",
+        ],
+        "Privacy": ["--private", "--encrypt"],
+        "Ray": ["--engine", "--workers", "--ray-address"],
+        "Node and storage": ["--api", "--timeout", "--passphrase-file", "--store"],
+    },
     epilog=examples(
         "facechain produce --generator portraits --count 1000 --out batch/ --key alice --wait 1",
-        "facechain produce --generator portraits --per-person 4 --with sex=female --out batch/ --no-submit",
-        "facechain produce --generator run/ --reference faces.zip --out batch/ --key alice",
+        "facechain produce --generator run/ --reference faces.zip --out batch/ --no-submit",
         "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
 )

@@ -23,6 +23,7 @@ from ..common.output import say
 from ..common.progress import progress_bar
 from ..common.stop_signals import exit_code_of, stop_on_signals
 from ..errors import ExitCode
+from ..help_pages import USUAL, SectionedCommand
 from .privacy_report import dp_options, made_private, with_privacy
 
 if TYPE_CHECKING:
@@ -89,17 +90,18 @@ class _RecipeOptions:
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--data", "--out", "--preset", "--from", "--images", "--resume", "--device", "--dry-run"],
+        "Data": ["--holdout-share", "--folders-are-people", "--detector"],
+        "Differential privacy": ["--dp-epsilon", "--dp-delta", "--dp-unit"],
+        "Details of the run": ["--set", "--seed", "--checkpoint-images", "--evaluate", "--compile"],
+    },
     epilog=examples(
         "facechain train --data faces.zip --out run",
-        "facechain train --data celeba/ --out run --preset ppsa-paper --device cuda",
         "facechain train --data fairface/ --out run --preset portraits --from portraits",
-        "facechain train --data faces.zip --out run --resume",
-        "facechain train --data faces.zip --out longer --from run --images 400000",
-        "facechain train --data faces.zip --out run --dp-epsilon 10 --dp-unit identity",
         "facechain train --data faces.zip --out run --preset ppsa-adapt --from embedded --dp-epsilon 10",
-        "facechain train --preset ppsa-plus --set optimizer.learning_rate=1e-4 --set batch=128 --dry-run",
-        "torchrun --nproc-per-node 4 -m facechain.cli train --data faces.zip --out run --preset r3-attn-64",
-    )
+    ),
 )
 @path_option(
     "--data", help="Folder or zip of aligned faces, as `facechain crop` writes them, or CelebA's root."

@@ -17,12 +17,25 @@ from ..common.regeneration import (
 )
 from ..common.submit_statement import Signing, statement_options
 from ..errors import CheckFailedError
+from ..help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
     from ..common.regeneration import RegenerationOptions
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--key", "--wait", "--note", "--claim"],
+        "Generating the image again": [
+            "--generator",
+            "--checkpoint",
+            "--seed",
+            "--device",
+            "--trustmark-models",
+        ],
+        "Node": ["--api", "--timeout", "--passphrase-file"],
+    },
     epilog=examples(
         "facechain attest face.png --key alice --wait 1",
         "facechain attest face.png --generator run/ --note 'torch 2.5, cpu' --key alice",

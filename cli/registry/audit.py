@@ -29,6 +29,7 @@ from ..common.regeneration import (
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import trusted_network
 from ..errors import ExitCode, UsageError
+from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.audit import audit_json, audit_lines
 from .audit_many import audit_many, is_many
 from .verify import verify
@@ -44,12 +45,22 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--api", "--trust-network", "--proof", "--out", "--verbose"],
+        "Generating the image again": [
+            "--regenerate",
+            "--generator",
+            "--checkpoint",
+            "--seed",
+            "--device",
+            "--trustmark-models",
+        ],
+    },
     epilog=examples(
-        "facechain audit face.png",
-        "facechain audit 3f7a…c2 --json",
+        "facechain audit 3f7a…c2",
         "facechain audit face.png --proof face.fcproof --trust-network genesis.json",
         "facechain audit faces/ more.zip --out answers.csv",
-        "find . -name '*.png' | facechain audit - --out answers.jsonl",
     ),
 )
 @click.argument("subject")

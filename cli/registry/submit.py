@@ -22,6 +22,7 @@ from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
 from ..common.submit_image_batch import SubmissionTarget, read_folder, submit_batch_folder, target_options
 from ..errors import UsageError
+from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.submission import receipt_lines
 from .resume_submissions import resume_all
 
@@ -44,14 +45,18 @@ __all__ = (
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--batch", "--key", "--wait", "--resume", "--dry-run", "--skip-damaged"],
+        "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
+        "Model": ["--model", "--model-version", "--model-weights"],
+        "Node": ["--api", "--timeout", "--passphrase-file"],
+    },
     epilog=examples(
-        "facechain submit --batch faces/ --key alice",
-        "facechain submit --batch outputs/ --key alice --model sdxl --model-version 1.0",
-        "facechain submit --batch batch.zip --key alice --wait 2 --json",
-        "facechain submit --batch outputs/ --key alice --unpublished",
-        "facechain submit --batch faces/ --key alice --encrypt",
+        "facechain submit --batch faces/ --key alice --wait 1",
+        "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --resume",
-    )
+    ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
 @click.option(

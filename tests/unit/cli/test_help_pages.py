@@ -1,0 +1,80 @@
+"""Long help pages have sections and few examples, and no help page shows click's notation for numbers."""
+
+import re
+from collections.abc import Iterator
+
+import click
+import pytest
+
+from facechain.cli.help_pages import OTHER, USUAL, SectionedCommand, use_plain_help
+from facechain.cli.main import COMMANDS, load, run
+
+LONGEST_LIST = 12
+MOST_EXAMPLES = 3
+WITHOUT_SECTION = {"--data-dir", "--json", "--expression"}
+
+
+def contexts(command: click.Command, parent: click.Context | None = None) -> Iterator[click.Context]:
+    context = command.context_class(command, parent, info_name=command.name, show_default=True)
+    yield context
+    for subcommand in getattr(command, "commands", {}).values():
+        yield from contexts(subcommand, context)
+
+
+def flags(command: click.Command) -> list[str]:
+    return [item.opts[0] for item in command.params if isinstance(item, click.Option) and not item.hidden]
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_command_with_many_options_has_sections_and_few_examples(name: str) -> None:
+    for context in contexts(load(COMMANDS[name])):
+        command, path = context.command, context.command_path
+        if len(flags(command)) > LONGEST_LIST:
+            assert isinstance(command, SectionedCommand), path
+            assert next(iter(command.sections)) == USUAL, path
+            assert all(0 < len(section) <= LONGEST_LIST for section in command.sections.values()), path
+            assert set(flags(command)).difference(*command.sections.values()) <= WITHOUT_SECTION, path
+            assert len(re.findall(r"^  \S", command.epilog, re.MULTILINE)) <= MOST_EXAMPLES, path
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_help_shows_each_option_once_and_in_plain_words(name: str) -> None:
+    for context in contexts(load(COMMANDS[name])):
+        page = context.get_help()
+        shown = re.findall(
+            r"^  (?:-\w, )?(--[\w-]+)", page[re.search(r"(?m)^.*ptions:$", page).end() :], re.MULTILINE
+        )
+        assert sorted(shown) == sorted([*flags(context.command), "--help"]), context.command_path
+        assert not re.search(r"\b(INTEGER|FLOAT|RANGE)\b|\bx[<>]|\d{10}|\[\]|\[;|;\]", page), (
+            context.command_path
+        )
+
+
+def test_the_program_prints_the_sections_in_order(capsys) -> None:
+    assert run(["node", "start", "-h"]) == 0
+    page = capsys.readouterr().out
+    assert re.findall(r"(?m)^(\w.*):$", page) == [USUAL, "Addresses", "Mining", "Settings and log", OTHER]
+    assert f"{USUAL}:\n  --genesis" in page
+
+
+@pytest.mark.parametrize(
+    "settings, row",
+    [
+        ({"type": int}, "N Size."),
+        ({"type": click.IntRange(1)}, "N Size."),
+        ({"type": click.IntRange(0, 2**64 - 1), "default": 3}, "N Size. [default: 3]"),
+        ({"type": click.IntRange(1), "required": True}, "N Size. [required]"),
+        ({"type": click.IntRange(1), "default": 3, "required": True}, "N Size. [default: 3; required]"),
+        ({"type": click.IntRange(64), "metavar": "PIXELS"}, "PIXELS Size. [at least 64]"),
+        ({"type": click.IntRange(1, 100), "help": "Size.  [default: 92]"}, "N Size. [default: 92; 1 to 100]"),
+        ({"type": click.IntRange(1), "help": "Size.  [default: all]"}, "N Size. [default: all]"),
+        ({"type": click.IntRange(max=5)}, "N Size. [at most 5]"),
+        ({"type": click.FloatRange(0, 1, min_open=True)}, "NUMBER Size. [above 0, at most 1]"),
+        ({"type": click.FloatRange(0, 1, max_open=True)}, "NUMBER Size. [at least 0, below 1]"),
+    ],
+)
+def test_numbers_are_described_in_words(settings: dict, row: str) -> None:
+    option = click.Option(["--size"], **{"help": "Size."} | settings)
+    command = click.Command("draw", params=[option], add_help_option=False)
+    use_plain_help(command)
+    assert " ".join(next(contexts(command)).get_help().split()).endswith(f"--size {row}")
