@@ -59,16 +59,38 @@ class StageRecord:
 
     def __post_init__(self) -> None:
         """Check the protocol's limits now, so that a record does not fail only when it is submitted."""
-        _check(self.label != "" and not is_statement_id(self.label), "label", self.label)
-        _check(len(self.artifact) == len(ZERO_HASH), "artifact", self.artifact.hex())
-        _check(len(self.inputs) <= MAX_STAGE_INPUTS, "number of inputs", str(len(self.inputs)))
-        _check(len(self.name.encode()) <= MAX_NAME_BYTES, "name", self.name)
-        _check(len(self.details) <= MAX_STAGE_DETAILS, "number of details", str(len(self.details)))
+        _check(
+            self.label != "" and not is_statement_id(self.label),
+            "label",
+            "a text that is no statement id",
+            self.label,
+        )
+        _check(len(self.artifact) == len(ZERO_HASH), "artifact", "a SHA-256 hash", self.artifact.hex())
+        _check(
+            len(self.inputs) <= MAX_STAGE_INPUTS,
+            "number of inputs",
+            f"at most {MAX_STAGE_INPUTS}",
+            str(len(self.inputs)),
+        )
+        _check(
+            len(self.name.encode()) <= MAX_NAME_BYTES, "name", f"at most {MAX_NAME_BYTES} bytes", self.name
+        )
+        _check(
+            len(self.details) <= MAX_STAGE_DETAILS,
+            "number of details",
+            f"at most {MAX_STAGE_DETAILS}",
+            str(len(self.details)),
+        )
         keys = [key.encode() for key, _ in self.details]
-        _check(keys == sorted(set(keys)), "order of details", str(keys))
+        _check(keys == sorted(set(keys)), "order of details", "sorted keys without repeats", str(keys))
         for key, value in self.details:
             fits = len(key.encode()) <= MAX_KEY_BYTES and len(value.encode()) <= MAX_VALUE_BYTES
-            _check(fits, "length of a detail", key)
+            _check(
+                fits,
+                "length of a detail",
+                f"at most {MAX_KEY_BYTES} bytes in a key and {MAX_VALUE_BYTES} in a value",
+                key,
+            )
 
     def to_json(self) -> dict[str, object]:
         """Return this provenance record as a JSON object for `stage.json` (see docs/batch-folder.md)."""
@@ -146,9 +168,16 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:
-        _check(record.label not in known, "label already taken", record.label)
+        _check(
+            record.label not in known, "label already taken", "a label that no other stage has", record.label
+        )
         for reference in record.inputs:
-            _check(is_statement_id(reference) or reference in known, "input", reference)
+            _check(
+                is_statement_id(reference) or reference in known,
+                "input",
+                "a statement id or an earlier label",
+                reference,
+            )
         known.add(record.label)
     return result
 
@@ -219,8 +248,8 @@ def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
     return ids
 
 
-def _check(holds: bool, what: str, got: str) -> None:  # noqa: FBT001 - a guard
+def _check(holds: bool, what: str, expected: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
         raise StageError(
-            f"a stage record is invalid ({what}): {got:.300}", hint="see docs/batch-folder.md"
-        ).with_values(expected="a value docs/batch-folder.md allows", got=got)
+            f"a stage record is invalid ({what}): {got:.300}", hint=f"use {expected}"
+        ).with_values(expected=expected, got=got)

@@ -83,7 +83,9 @@ def compliance(
     "trial only", which does not change the exit code.
 
     Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node
-    answers. docs/compliance.md lists the duties that remain yours.
+    answers.
+
+    A measure that facechain cannot check is shown as "yours". The report is not legal advice.
     """
     import c2pa  # noqa: F401 - report a missing extra before contacting the node
 

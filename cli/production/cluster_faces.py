@@ -57,7 +57,7 @@ def cluster(
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
-    It clusters by the pixels or by the face (docs/clusters.md compares them). It writes the model, a table of
+    The command clusters by the pixels or by the face. It writes the model, a table of
     labels, charts, and the face nearest to each centroid, and prints how well the clusters are separated.
     """
     from ...gan.clusters.files import write_clustering, write_umap

@@ -61,7 +61,7 @@ def detect(
     The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
     unsigned metadata, the watermark, an exact match in a node's registry, and a visual match there. You can
     also name a folder or zip archive. Without --upload the node receives only hashes. Links in an image are
-    never followed. The rules are in docs/detect.md.
+    never followed.
 
     Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
     a copy of such an image, or one that contains or resembles it, 3 wrong usage, 4 the file has no mark and no node

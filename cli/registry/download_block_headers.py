@@ -20,8 +20,7 @@ if TYPE_CHECKING:
 def headers() -> None:
     """Download block headers to verify proofs offline.
 
-    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. See
-    docs/trust.md.
+    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. They must come from a node that you trust.
     """
 
 

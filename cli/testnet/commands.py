@@ -103,7 +103,7 @@ def testnet() -> None:
 )
 @file_option(
     "--scenario",
-    help="TOML file with faults to apply, step by step, once all nodes are running (docs/testnet.md).",
+    help="TOML file with faults to apply, step by step, once all nodes are running.",
 )
 @click.option(
     "--keep", is_flag=True, help="Return and leave the nodes running. Stop them with `testnet down`."
@@ -128,6 +128,10 @@ def up(
 
     When the command ends, for whatever reason, the nodes stop and their files are removed. Use --keep to
     leave them running.
+
+    A scenario is a list of [[step]] tables. Each has `do`, and may wait `after` some seconds. `do` is
+    "partition" (with `groups`, lists of nodes), "heal", "kill", "restart", "freeze" or "thaw" (the last four
+    with `nodes`), or "one-tip", which waits until the nodes agree (`within` some seconds).
     """
     if miners > nodes:
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")

@@ -183,6 +183,6 @@ def check_library() -> None:
             mistake = "rejects" if valid else "accepts"
             raise LibraryMismatch(
                 "ed25519-library",
-                f"the Ed25519 library wrongly {mistake} a signature with {what}; install the version of PyNaCl "
-                "that constraints.txt names",
+                f"the Ed25519 library wrongly {mistake} a signature with {what}; install an official wheel of "
+                "PyNaCl, such as version 1.6.2",
             )

@@ -142,7 +142,7 @@ def _is_onnx(path: Path) -> bool:
     if start.startswith(_PICKLE_STARTS):
         raise CheckpointError(
             f"{path} is a pickle or a zip archive. facechain loads no pickles, because they can run any code",
-            hint=f"export the generator as ONNX: {EXPORT_HINT}",
+            hint=f"export the generator as ONNX, with torch.onnx.export; {EXPORT_HINT}",
         ).with_values(expected="a safetensors file", got=str(path))
     return path.suffix.lower() != ".safetensors"
 

@@ -40,7 +40,7 @@ LEVELS_NOT_UNITS: Final = 32
 """An image with a value above this, and none below zero, is taken to be in grey levels instead of [-1, 1]."""
 TRIAL_IMAGES: Final = 2
 """How many portraits from a GPU are compared with the CPU's before that GPU is used."""
-EXPORT_HINT: Final = "see 'Use an ONNX file' in docs/producer.md"
+EXPORT_HINT: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
 
 Floats = NDArray[np.float32]
 
@@ -92,7 +92,7 @@ class OnnxRenderer:
                 if device != "auto":
                     raise ConfigError(
                         f"ONNX Runtime cannot use a GPU: {error!s:.300}",
-                        hint="use --device cpu, or see docs/gpu.md for the package onnxruntime-gpu",
+                        hint="use --device cpu, or install the package onnxruntime-gpu in place of onnxruntime",
                     ) from error
         self.facts = {"device": kind, "onnxruntime": runtime_version()}
         self.is_one_by_one = generator.is_portraits and kind == "cpu"

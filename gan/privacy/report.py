@@ -248,7 +248,7 @@ def _check_data(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
         epsilon = f", and its ε of {guarantee['dp_epsilon']} is too low" if guarantee else ""
         raise PrivacyError(
             f"{fault}{epsilon}",
-            hint="train it again (docs/training-privacy.md, Runs that misread their data)",
+            hint="train it again with this release, into a new folder",
         )
     if faces.digest != about["digest"]:
         raise PrivacyError(

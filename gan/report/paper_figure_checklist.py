@@ -142,7 +142,7 @@ CHECKLIST: Final = (
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
-        remark="for this run's batch, clustered once more; 202,599 images: docs/producer.md",
+        remark="for this run's batch, clustered once more",
     ),
     ChecklistItem(
         number="table 5",

@@ -121,7 +121,8 @@ def _runtime_without_telemetry() -> ModuleType:
     except ModuleNotFoundError as error:
         raise MissingPackageError(
             f"ONNX Runtime is not installed ({error}), and anonymising and ONNX generators need it",
-            hint="see 'Without ONNX Runtime' under 'Install facechain' in the manual",
+            hint="install the package onnxruntime; on an Intel Mac that needs Python 3.13 or older, and on "
+            "systems without its wheels, a build of your own",
         ) from error
     runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
     return runtime

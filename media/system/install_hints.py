@@ -27,12 +27,12 @@ OPENCV_PACKAGES: Final = (
 def install_hint(extra: str, *, for_others: bool = False) -> str:
     """Return advice on how to install an extra, such as `c2pa`. It ends with a command that does so.
 
-    With `for_others`, it points to the manual instead. Use that for text which may leave this machine, such
+    With `for_others`, it only names the extra. Use that for text which may leave this machine, such
     as a report or an HTTP answer, because the command contains a local path.
     """
     packages = [] if for_others else _requirements(rf"([^;]+?) *; extra == ['\"]{re.escape(extra)}['\"]")
     if not packages:
-        return f"install the extra '{extra}' (see 'Install facechain' in the manual)"
+        return f"install the extra '{extra}'"
     return f"install the extra '{extra}' with: {_pip('install', *packages)}"
 
 

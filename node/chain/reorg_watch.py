@@ -143,8 +143,8 @@ class ReorgWatch:
         )
         if reason == DEEP:
             _log.critical(
-                "deep reorganisation: %d blocks above height %d were replaced; tip was %s, is %s; see "
-                "docs/troubleshooting.md, 'A deep reorganisation'",
+                "deep reorganisation: %d blocks above height %d were replaced; tip was %s, is %s; until you know the cause, "
+                "such as a partition or a stolen producer key, wait for at least that many confirmations",
                 depth,
                 fork_height,
                 left.hex(),
@@ -153,10 +153,12 @@ class ReorgWatch:
         else:
             _log.critical(
                 "refused a fork that other nodes may follow: it branches off at height %d, %d blocks below the tip; "
-                "tip is %s, theirs %s; see docs/troubleshooting.md, 'A refused fork'",
+                "tip is %s, theirs %s; unless this node has just left that chain for a checkpoint, ask other operators "
+                "which chain is right; if theirs is, stop the node and run: facechain db rollback --to %d --refuse",
                 fork_height,
                 depth,
                 left.hex(),
                 right.hex(),
+                fork_height,
             )
         self._on_alarm(self.alarm)

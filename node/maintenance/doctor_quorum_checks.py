@@ -14,7 +14,7 @@ from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a vote that still lacks enough administrators' approvals after this many blocks."""
 
-_IF_LOST: Final = "if a key is lost, see 'If a key is lost' in the manual"
+_IF_LOST: Final = "if a key is lost, a quorum of the others can grant the role to a new key"
 
 
 def examine_decisions(

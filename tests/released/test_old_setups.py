@@ -84,5 +84,4 @@ def test_without_onnx_runtime_a_node_loads_and_anonymize_names_the_cause(tmp_pat
     )
     assert done.returncode == ExitCode.REFUSED
     assert "ONNX Runtime is not installed" in done.stderr
-    assert "'Without ONNX Runtime'" in done.stderr
-    assert "\n### Without ONNX Runtime\n" in (ROOT / "docs" / "install.md").read_text("utf-8")
+    assert "install the package onnxruntime" in done.stderr

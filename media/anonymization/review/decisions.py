@@ -165,7 +165,7 @@ def decode_decisions(data: bytes, what: str) -> dict[str, PhotographDecisions]:
     except (RecursionError, ValueError) as problem:
         raise FileRejected(
             f"{what} is not a valid decisions file: {place}{problem}",
-            advice='the manual describes the format under "Review and correct the results"',
+            advice="correct it, or use --review with a new file to have a valid one written",
         ) from problem
     return photographs
 

@@ -201,8 +201,9 @@ def _read(item: Any, where: str) -> StageDraft:
         ) from error
     except (KeyError, TypeError, ValueError) as error:
         raise BatchRejected(
-            f"{where} is not a valid stage record: {repr(error)[:120]}", advice="see docs/batch-folder.md"
-        ).with_values(expected="a stage record (docs/batch-folder.md)", got=f"{error!r}"[:120]) from error
+            f"{where} is not a valid stage record: {repr(error)[:120]}",
+            advice="a stage needs label, stage_type, artifact (a hash in hex), inputs, name and details (pairs of texts)",
+        ).with_values(expected="a stage record", got=f"{error!r}"[:120]) from error
     return draft
 
 

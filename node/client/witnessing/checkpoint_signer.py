@@ -163,7 +163,8 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
     instead = f"ends at height {checkpoint_status.height}" if here is None else f"has {here.hex()} there"
     raise Contradiction(
         f"this key signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}",
-        advice="see docs/checkpoints.md",
+        advice=f"if this persists, ask the other administrators to run: facechain checkpoint create {vote.height}; "
+        "if there are none, this node is on the wrong chain",
     ).with_values(
         expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
         got=f"a tip at {checkpoint_status.height}" if here is None else here.hex(),

@@ -38,10 +38,9 @@ def test_the_command_names_this_python_and_only_the_packages_of_the_extra(instal
     assert install_hint("ray").endswith("with: uv pip install --python '/my env/python' 'ray[data]>=2'")
 
 
-def test_a_hint_for_others_or_for_an_unknown_extra_points_to_the_manual() -> None:
-    title = (ROOT / "docs" / "install.md").read_text("utf-8").splitlines()[0].removeprefix("# ")
-    for hint in (install_hint("c2pa", for_others=True), install_hint("unknown")):
-        assert hint.endswith(f"(see '{title}' in the manual)")
+def test_a_hint_for_others_or_for_an_unknown_extra_only_names_the_extra() -> None:
+    assert install_hint("c2pa", for_others=True) == "install the extra 'c2pa'"
+    assert install_hint("unknown") == "install the extra 'unknown'"
 
 
 def test_the_page_on_installing_lists_every_extra() -> None:
