@@ -200,7 +200,7 @@ def facechain(debug: bool) -> None:  # noqa: FBT001 - click passes options by ke
     """Register synthetic images on a shared ledger, check their origin, and anonymise photographs.
 
     \b
-    New here? `facechain demo` shows a network at work in half a minute.
+    New here? `facechain demo` shows a network at work in about a minute.
     `facechain COMMAND -h` explains each command, with examples.
 
     \b

@@ -55,7 +55,11 @@ def key() -> None:
 def new(
     name: str, *, passphrase_file: Path | None, no_passphrase: bool, data_dir: DataDir, as_json: bool
 ) -> None:
-    """Create a signing key, and print its public key."""
+    """Create a signing key, and print its public key.
+
+    Other commands take NAME as --key. Before the key can register images or mine, an administrator must grant
+    its public key a role, with `facechain role propose`.
+    """
     from ...node.keys.keystore import Keystore
 
     keystore = Keystore(data_dir.keys)

@@ -127,8 +127,13 @@ def mark(
 ) -> None:
     """Mark images as AI-generated, with Content Credentials.
 
+    Signing needs a certificate: give --certificate, or make one for trials with `facechain certificate new`.
+    To register the copies, run `facechain submit --batch` on their folder.
+
     The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
     ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
+
+
     In an edit of one of your own images, --watermark replaces the old watermark. If the data directory does
     not know that watermark, the node at --api is asked whether it is --author's.
     """

@@ -109,7 +109,11 @@ network.add_command(upgrade)
     help="An initial submitter. Repeatable.",
 )
 @click.option(
-    "--preset", type=click.Choice(PRESET_NAMES), default=PRESET_NAMES[0], help="Parameters to start from."
+    "--preset",
+    type=click.Choice(PRESET_NAMES),
+    default=PRESET_NAMES[0],
+    help="Parameters to start from: 'standard' has a block a minute, 'test' one a second, and 'paper' a fixed "
+    "difficulty.",
 )
 @click.option(
     "--param",

@@ -83,6 +83,9 @@ node.add_command(picture)
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
+    The first start needs --genesis, the file that defines the network. Get it from the network's operators,
+    or create one with `facechain network init`. To try things out, `facechain testnet up` is quicker.
+
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
     from ...node.settings.config import load_config, render_config

@@ -83,7 +83,10 @@ def expression() -> None:
     help="A new run begins with the weights of this classifier or run, of the same preset and data.",
 )
 @click.option(
-    "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
+    "--images",
+    type=click.IntRange(1),
+    default=None,
+    help="Length of the run, in images shown. [default: the preset's]",
 )
 @click.option(
     "--decay-share",

@@ -207,14 +207,15 @@ class _BatchOptions:
 @click.option(
     "--store",
     "store_url",
+    metavar="FOLDER|URL",
     cls=LongNameOption,
     default=None,
-    help="Folder or URL in which to store the images. [default: images in the data directory]",
+    help="Folder or URL in which to store the images. [default: the folder 'images' in the data directory]",
 )
 @click.option(
     "--expression",
     is_flag=True,
-    help="Write each face's predicted expression into the batch folder (expressions.jsonl); stays off the chain.",
+    help="Write each face's predicted expression into the batch folder (expressions.jsonl). It stays off the chain.",
 )
 @click.option(
     "--mark",
@@ -225,7 +226,7 @@ class _BatchOptions:
 )
 @watermark_options(
     "Add an invisible watermark that leads to the registration: facechain's own, or Adobe's with 'trustmark'. Needs "
-    "images of 256 pixels."
+    "images of at least 256 pixels a side."
 )
 @mark_signer_options
 @engine_options("Ray workers. [default: one per processor]", note=" They use GPUs only with --device cuda.")
@@ -246,7 +247,13 @@ class _BatchOptions:
     help="Id of the model's training stage, if it is already on the chain.",
 )
 @click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
-@click.option("--key", default=None, metavar="NAME", envvar="FACECHAIN_KEY", help="Key to sign with.")
+@click.option(
+    "--key",
+    default=None,
+    metavar="NAME",
+    envvar="FACECHAIN_KEY",
+    help="Key to sign with: its name, or the path of a key file. Not needed with --no-submit.",
+)
 @passphrase_file_option
 @api_option
 @wait_options

@@ -108,10 +108,16 @@ class _RecipeOptions:
 )
 @path_option("--out", help="Run folder.")
 @click.option(
-    "--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Networks and training recipe."
+    "--preset",
+    type=click.Choice(PRESETS),
+    default=PRESETS[0],
+    help="Networks and training recipe. --dry-run shows its fields.",
 )
 @click.option(
-    "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
+    "--images",
+    type=click.IntRange(1),
+    default=None,
+    help="Length of the run, in images shown. [default: the preset's]",
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
 @training_holdout_option
@@ -155,7 +161,7 @@ class _RecipeOptions:
     "compiled",
     cls=LongNameOption,
     is_flag=True,
-    help="Let torch.compile make the kernels (losses without penalties).",
+    help="Compile the networks with torch.compile. Only for losses without gradient penalties.",
 )
 @click.option(
     "--dry-run", is_flag=True, help="Print the resolved configuration and its cost as JSON, and stop."
@@ -183,8 +189,11 @@ def train(
 ) -> int:
     """Train a generator on real faces.
 
+    Give --data and --out. `facechain produce --generator` takes the run folder afterwards.
+
     Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
-    then continues, on a CPU exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
+    then continues, on a CPU exactly as if it had not been interrupted. For several GPUs, start it as
+    `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
     from ...gan.model.config import override
     from ...gan.training.resumed_settings import read_resumed_settings

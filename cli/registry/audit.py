@@ -107,7 +107,8 @@ def audit(
     SUBJECT is an image file, its hash, a folder, a zip archive or the id of a batch. With `-`, hashes and
     paths are read from standard input. If there are several images, each gets one line.
 
-    The command asks a node for evidence and verifies it here, so you need not trust the node. A registration
+    The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
+    anchor is the network's genesis file. A registration
     proves which key registered these pixels, and when. That the image is synthetic is its author's claim.
 
     Exit codes: 0 verified, 1 not found, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7

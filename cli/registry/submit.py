@@ -82,7 +82,7 @@ __all__ = (
 @click.option(
     "--encrypt",
     is_flag=True,
-    help="Upload the images encrypted, for viewers that you choose with `facechain view grant`; as --private otherwise.",
+    help="As --private, and upload the images encrypted, for viewers that you choose with `facechain view grant`.",
 )
 @click.option(
     "--skip-damaged",
@@ -90,7 +90,10 @@ __all__ = (
     help="Skip and list the files that cannot be registered, instead of stopping.",
 )
 @click.option(
-    "--no-objects", is_flag=True, help="Upload nothing: neither files nor, with --unpublished, references."
+    "--no-objects",
+    is_flag=True,
+    help="Upload nothing, but let anyone who has the files publish them. With --unpublished, keep back the "
+    "small copies with which your node would confirm visual matches.",
 )
 @click.option(
     "--dry-run",
@@ -122,6 +125,9 @@ def submit(
     as_json: bool,
 ) -> None:
     """Register a batch of images on the chain.
+
+    Give --batch and --key. The key needs the role submitter or producer. The images become public, with
+    their metadata, unless you choose one of the privacy options.
 
     The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
     command is interrupted, continue with --resume. Submitting the same images again returns the existing
