@@ -40,7 +40,8 @@ def descriptions(command: click.Command) -> Iterator[str]:
 
 
 def test_no_message_cites_one() -> None:
-    assert len(sources := files(".py")) > 100
+    sources = files(".py")
+    assert len(sources) > 100
     assert [(path.name, text) for path in sources for text in citations(path.read_text("utf-8"))] == []
 
 
@@ -51,7 +52,8 @@ def test_no_description_of_a_command_cites_one() -> None:
 
 
 def test_no_page_cites_one() -> None:
-    assert (pages := files(".html", ".js"))
+    pages = files(".html", ".js")
+    assert pages
     lines = (line.strip() for path in pages for line in path.read_text("utf-8").splitlines())
     assert [line for line in lines if CITATION.search(line) and not line.startswith("//")] == []
 

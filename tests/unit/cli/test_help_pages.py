@@ -7,7 +7,7 @@ import click
 import pytest
 
 from facechain.cli.help_pages import OTHER, USUAL, SectionedCommand, use_plain_help
-from facechain.cli.main import COMMANDS, load, run
+from facechain.cli.main import COMMANDS, facechain, load, run
 
 LONGEST_LIST = 12
 MOST_EXAMPLES = 3
@@ -15,7 +15,8 @@ WITHOUT_SECTION = {"--data-dir", "--json", "--expression"}
 
 
 def contexts(command: click.Command, parent: click.Context | None = None) -> Iterator[click.Context]:
-    context = command.context_class(command, parent, info_name=command.name, show_default=True)
+    parent = parent or click.Context(facechain, info_name="facechain", **facechain.context_settings)
+    context = command.context_class(command, parent, info_name=command.name)
     yield context
     for subcommand in getattr(command, "commands", {}).values():
         yield from contexts(subcommand, context)
