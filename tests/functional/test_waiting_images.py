@@ -146,6 +146,23 @@ def test_a_key_learns_its_predecessors_and_remembers_them(keeper, connect, capsy
     assert asyncio.run(KeyLineage(tmp_path, None, LAST.public).learn()) == keys
 
 
+def test_a_key_with_a_role_or_a_predecessor_asks_only_once(keeper, connect, capsys, tmp_path):
+    async def learn(api, key):
+        lineage = KeyLineage(tmp_path / key.public.hex(), api, key.public)
+        await lineage.learn()
+        return lineage
+
+    first = ask(keeper, lambda api: learn(api, SUBMITTER))
+    for old, new in (("sam", "next"), ("next", "last")):
+        output(capsys, "key", "rotate", new, "--key", old)
+    second = ask(keeper, lambda api: learn(api, NEXT))
+    first._api = second._api = None
+    assert [asyncio.run(item.learn()) for item in (first, second)] == [
+        (SUBMITTER.public,),
+        (NEXT.public, SUBMITTER.public),
+    ]
+
+
 def test_an_erasure_of_a_waiting_image_is_sent_by_the_successor(keeper, connect, silent, capsys):
     with connect(silent) as old:
         erased, kept = (mark(old, seed, publish=True) for seed in (1, 2))

@@ -62,7 +62,9 @@ def test_new_decisions_take_the_place_of_all_earlier_ones():
         ("box", THIRD, None),
         ("box", BOXES[3], "mosaic"),
     ]
-    assert areas[1].decision.box == SECOND
+    assert [area.decision for area in areas[1:3]] == list(
+        decisions([(SECOND, "blur"), (THIRD, "drop")]).faces
+    )
 
 
 def test_a_face_that_was_not_detected_is_covered_but_kept_only_in_the_named_photograph():
@@ -87,6 +89,7 @@ def test_a_box_is_clipped_to_the_photograph_and_refused_outside_it():
         ([(10, 20, 20, 28)], [FIRST], {0: 0}),  # an overlap of 0.4
         ([(10, 20, 20, 27)], [FIRST], {}),
         ([(30, 60, 40, 80)], [FIRST], {}),  # apart in both directions
+        ([(0, 0, 1, 1)], [(5, 5, 6, 6)], {}),
         ([(12, 20, 22, 40), FIRST], [FIRST], {1: 0}),
         ([FIRST], [(12, 20, 22, 40), FIRST], {0: 1}),
         ([SECOND, FIRST], [FIRST, SECOND], {0: 1, 1: 0}),
@@ -117,6 +120,12 @@ def test_boxes_are_scaled_to_a_reduced_result_unless_they_fit_it_better(box, sta
     given = decisions([(box, "blur")], size=stated)
     assert fitted(given, detected(FIRST, THIRD), (400, 200), SIZE).faces[0].box == expected
     assert fitted(given, [], (400, 200), SIZE) == given.scaled((400, 200), SIZE)
+
+
+def test_the_scale_is_chosen_by_all_faces_that_overlap_enough():
+    roughly = [((left, top, right, bottom - 12), "blur") for left, top, right, bottom in BOXES[:3]]
+    given = decisions([*roughly, ((300, 40, 320, 80), "blur")])  # the last fits exactly at the other scale
+    assert fitted(given, detected(*BOXES[:3], BOXES[7]), (400, 200), SIZE).faces == given.faces
 
 
 def test_a_new_result_offers_its_faces_with_their_seeds_and_its_doubtful_detections():
@@ -161,6 +170,7 @@ def test_the_areas_that_are_recovered_from_a_record_give_that_record_again():
     assert [area.face for area in areas if area.face.confidence < 1] == list(
         map(face, (stand_in, kept, missed))
     )
+    assert all(area.decision.box == area.face.box for area in areas if area.decision)
     assert [area.is_repeatable for area in areas] == [False] * 8 + [True]
     assert [area.outcome.cover for area in areas[:4]] == [None, Cover.BLUR, None, None]
     assert entry_with(empty, areas[::-1]) == replace(entry, chosen=(*entry.chosen, (unchosen, "fill")))
