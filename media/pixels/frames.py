@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 import warnings
+import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,7 +19,8 @@ from ..metadata.tiff import Tiff
 from .full_depth_frame import Frame, frame_of, shallow_frame, turned
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
-from .png_frames import png_frames
+from .png_batch_decoder import is_plain
+from .png_frames import has_intact_rows, png_frames
 
 if TYPE_CHECKING:
     from PIL.Image import Transpose
@@ -81,9 +83,29 @@ def read_frames(data: bytes) -> Iterator[Frame]:
 
 
 def check_image(data: bytes) -> None:
-    """Raise ImageRejected unless the bytes are an image. Decodes the first frame, unless the image is large."""
-    if not is_large(data):
+    """Raise ImageRejected unless the bytes are an image. A large image is judged by its header alone.
+
+    The first frame is decoded, unless the file is a PNG that is certain to decode.
+    """
+    if not is_intact_png(data) and not is_large(data):
         next(read_frames(data))
+
+
+def is_intact_png(data: bytes) -> bool:
+    """Return whether a file is a PNG that is certain to decode. If not, only `check_image` can tell.
+
+    This takes less than half the time of decoding, and no memory for the pixels. Large images give False.
+    """
+    if is_plain(data):
+        return True
+    try:
+        if format_of(data) is not PNG:
+            return False
+        check_container(data)
+        width, height = struct.unpack_from(">II", data, 16)
+        return width * height <= LARGE_PIXELS and has_intact_rows(data)
+    except (ImageRejected, DecodeError, struct.error, zlib.error):
+        return False
 
 
 def is_large(data: bytes) -> bool:

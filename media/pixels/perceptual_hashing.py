@@ -32,7 +32,10 @@ BLOCK = 16
 """The number of DCT frequencies kept in each direction: 16 x 16 = 256 bits."""
 
 IMAGES_AT_ONCE = 256
-"""Images hashed per array operation: enough to amortise the overhead, few enough to fit the CPU cache."""
+"""Images of 32 x 32 pixels hashed per array operation, and proportionally fewer of larger ones.
+
+That is enough to amortise the overhead, and few enough to fit the CPU cache.
+"""
 
 PIXELS_AT_ONCE = 2**15
 """Images are averaged in strips of about this many pixels."""
@@ -77,7 +80,8 @@ def perceptual_hash(pixels: Pixels) -> bytes:
 
 def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:
     """Return the 32-byte perceptual hash of each image in a uint8 array of shape (n, height, width, 3)."""
-    groups = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
+    count = max(1, IMAGES_AT_ONCE * GRID**2 // max(GRID**2, images.shape[1] * images.shape[2]))
+    groups = (images[start : start + count] for start in range(0, len(images), count))
     return [look for group in groups for look in _hash_group(group)]
 
 

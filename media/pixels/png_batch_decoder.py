@@ -1,8 +1,8 @@
 """Decodes many small PNG files at once with NumPy, as a fast path for batches of faces.
 
 For a small image, Pillow's start-up costs more than the pixels. Here one pass undoes the filters of all
-images of one size. Only "plain" PNGs are handled: intact, 8-bit RGB, not interlaced, with one IDAT chunk and
-no metadata. Anything else is left to `pixel_hashing.decode_image`, which alone decides what can be registered, and
+images of one size. Only "plain" PNGs are handled: intact, 8-bit RGB, not interlaced, and without
+metadata. Anything else is left to `pixel_hashing.decode_image`, which alone decides what can be registered, and
 which gives the same pixels for plain files.
 Source: Portable Network Graphics (PNG) Specification, third edition, sections 9 and 11.2.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import struct
 import zlib
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -19,15 +20,19 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 SIDE_PIXELS_MAX: Final = 64
-"""Maximum side length, in pixels, of PNGs that are decoded in bulk. Larger ones are just as fast one by one."""
+"""PNGs up to this side length, in pixels, are decoded in bulk however few they are."""
+MANY_SIDE_PIXELS_MAX: Final = 128
+"""PNGs up to this side length are decoded in bulk if there are `MANY` of one size. Fewer are faster one by one."""
+MANY: Final = 32
 
 _START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
 _RGB_8_BIT: Final = b"\x08\x02\x00\x00\x00"
 """The end of the IHDR chunk for 8-bit RGB with standard compression and filtering, and no interlacing."""
 _END: Final = b"\x00\x00\x00\x00IEND\xaeB`\x82"
-_DATA_AT: Final = 41
-"""The offset of the pixel data: after the signature, the IHDR chunk, and the header of the only IDAT chunk."""
-_SHORTEST: Final = _DATA_AT + 4 + len(_END)
+_HEADER_BYTES: Final = 33
+"""The length of the signature and the IHDR chunk."""
+_PIXEL_CHUNKS_MAX: Final = 4_096
+"""A file with more IDAT chunks is left to the general decoder, which enforces the limit on chunks."""
 
 _SUB, _UP, _AVERAGE, _PAETH = 1, 2, 3, 4
 
@@ -40,8 +45,9 @@ def decode_png_batch(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArra
     import numpy as np
 
     by_size: dict[tuple[int, int], dict[int, bytes]] = {}
+    counts = Counter(data[:29] for data in files)
     for position, data in enumerate(files):
-        plain = _filtered(data)
+        plain = _filtered(data, MANY_SIDE_PIXELS_MAX if counts[data[:29]] >= MANY else SIDE_PIXELS_MAX)
         if plain is not None:
             width, height, rows = plain
             by_size.setdefault((width, height), {})[position] = rows
@@ -58,38 +64,48 @@ def may_be_plain(data: bytes) -> bool:
 
 def is_plain(data: bytes) -> bool:
     """Return whether a file is a small, intact 8-bit RGB PNG without metadata, which needs no check by Pillow."""
-    return _filtered(data) is not None
+    return _filtered(data, SIDE_PIXELS_MAX) is not None
 
 
 def has_only_pixels(data: bytes) -> bool:
-    """Return whether a file is a PNG with one IDAT chunk and no metadata. Its content is not validated."""
-    if len(data) < _SHORTEST or data[:16] != _START:
-        return False
-    size, name = struct.unpack_from(">I4s", data, 33)
-    return name == b"IDAT" and data[_DATA_AT + size + 4 :] == _END
+    """Return whether a file is a PNG with nothing but IDAT chunks between its header and its end.
+
+    Its content is not validated.
+    """
+    return bool(_pixel_chunks(data))
 
 
-def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
-    """Decompress the pixel data of a small 8-bit RGB PNG, and return (width, height, data).
+def _pixel_chunks(data: bytes) -> list[tuple[int, int]]:
+    """Return where the content of each IDAT chunk starts and ends. The list is empty if the PNG has other chunks."""
+    if not data.startswith(_START) or not data.endswith(_END):
+        return []
+    spans: list[tuple[int, int]] = []
+    at, last = _HEADER_BYTES, len(data) - len(_END)
+    while at < last and len(spans) < _PIXEL_CHUNKS_MAX and data.startswith(b"IDAT", at + 4):
+        end = at + 8 + int.from_bytes(data[at : at + 4], "big")
+        spans.append((at + 8, end))
+        at = end + 4
+    return spans if at == last else []
+
+
+def _filtered(data: bytes, side_max: int) -> tuple[int, int, bytes] | None:
+    """Decompress the pixel data of an 8-bit RGB PNG of at most `side_max` pixels a side. Return (width, height, data).
 
     PNG's row filters are not undone yet. Return None for any other file, or one that is damaged or has
     metadata.
     """
-    if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _RGB_8_BIT or not data.endswith(_END):
+    if data[24:29] != _RGB_8_BIT or data[29:_HEADER_BYTES] != _crc_of(data[12:29]):
         return None
     width, height = struct.unpack_from(">II", data, 16)
-    header_sum, size, name = struct.unpack_from(">II4s", data, 29)
-    end = _DATA_AT + size
-    if not (1 <= width <= SIDE_PIXELS_MAX and 1 <= height <= SIDE_PIXELS_MAX):
+    if not (1 <= width <= side_max and 1 <= height <= side_max):
         return None
-    if name != b"IDAT" or end + 4 + len(_END) != len(data):
-        return None
-    if header_sum != zlib.crc32(data[12:29]) or data[end : end + 4] != _crc_of(data[37:end]):
+    spans = _pixel_chunks(data)
+    if not spans or any(data[end : end + 4] != _crc_of(data[start - 4 : end]) for start, end in spans):
         return None
     expected = height * (1 + 3 * width)
     inflating = zlib.decompressobj()
     try:
-        rows = inflating.decompress(data[_DATA_AT:end], expected + 1)
+        rows = inflating.decompress(b"".join([data[start:end] for start, end in spans]), expected + 1)
     except zlib.error:
         return None
     if len(rows) != expected or not inflating.eof or inflating.unused_data:

@@ -12,6 +12,7 @@ Source: Portable Network Graphics (PNG) Specification, third edition, sections 1
 from __future__ import annotations
 
 import struct
+import zlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
@@ -32,6 +33,10 @@ Grey (type 0) needs one value, and RGB (type 2) three.
 """
 _CLEAR, _RESTORE = 1, 2
 """What an animated PNG does with a frame's area afterwards (dispose_op): 1 clears it, 2 restores what was there."""
+_CHANNELS: Final = {0: 1, 2: 3, 4: 2, 6: 4}
+"""The values per pixel of each PNG colour type that needs no palette."""
+_LAST_FILTER: Final = 4
+_INFLATED_AT_ONCE: Final = 2**18
 _END: Final = png_chunk(b"IEND", b"")
 
 
@@ -58,8 +63,6 @@ def png_frames(data: bytes) -> Iterator[Frame]:
     If an animated PNG has a separate still image for viewers that cannot animate, that image comes first.
     """
     width, height = struct.unpack_from(">II", data, 16)
-    if png_chunk(b"IHDR", data[16:29]) != data[len(PNG_SIGNATURE) : PNG_HEADER_BYTES]:
-        raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")
     parts, tables = _split(data, width, height)
     canvas = None
     for part in parts:
@@ -79,8 +82,35 @@ def png_frames(data: bytes) -> Iterator[Frame]:
             region[...] = before
 
 
+def has_intact_rows(data: bytes) -> bool:
+    """Return whether a still 8-bit PNG decompresses to exactly its rows, each with a valid filter type.
+
+    Such a file is certain to decode, because undoing a filter cannot fail. False says nothing: the file may be
+    of another kind, such as an interlaced one. The caller must first check the size limits with `check_container`.
+    """
+    width, height, depth, colour = struct.unpack_from(">IIBB", data, 16)
+    if depth != 8 or colour not in _CHANNELS or any(data[26:29]):
+        return False
+    parts, tables = _split(data, width, height)
+    if tables:
+        return False
+    row_bytes, done, inflating = 1 + width * _CHANNELS[colour], 0, zlib.decompressobj()
+    packed, step = b"".join(parts[0].pieces), _INFLATED_AT_ONCE
+    for start in range(0, len(packed), step):
+        rest = packed[start : start + step]
+        while rest:
+            rows = inflating.decompress(rest, step)
+            filters = rows[-done % row_bytes :: row_bytes]
+            done, rest = done + len(rows), inflating.unconsumed_tail
+            if done > height * row_bytes or max(filters, default=0) > _LAST_FILTER or inflating.unused_data:
+                return False
+    return inflating.eof and done == height * row_bytes
+
+
 def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict[bytes, bytes]]:
     """Split a PNG into each frame's compressed data, and the PLTE, tRNS and acTL chunks that all frames share."""
+    if png_chunk(b"IHDR", data[16:29]) != data[len(PNG_SIGNATURE) : PNG_HEADER_BYTES]:
+        raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")
     parts: list[_FrameData] = []
     tables: dict[bytes, bytes] = {}
     has_pixels = False

@@ -19,7 +19,6 @@ from ...consensus.block import Block
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Retract
 from ...media.pixels.frames import check_image
-from ...media.pixels.png_batch_decoder import is_plain
 from ..chain.chain_writer import ChainRunner
 from ..chain.tip_change_types import ChainUpdate
 from ..index.lazy_block import blocks_in_memory
@@ -326,9 +325,8 @@ def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[
 
 
 def _is_image(data: bytes) -> bool:
-    if not is_plain(data):
-        try:
-            check_image(data)
-        except ConsensusError:
-            return False
+    try:
+        check_image(data)
+    except ConsensusError:
+        return False
     return True

@@ -14,11 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from ....consensus.base.hashing import sha256
 from ....media.formats.identification import format_of
-from ....media.pixels.frames import check_image
-from ....media.pixels.png_batch_decoder import is_plain
+from ....media.pixels.frames import check_image, is_intact_png
+from ....media.system.resources import usable_cores
 from ...image_store.fetched_cache import FetchedImages
 from ...image_store.operator_hidden import HiddenImages
 from ...image_store.s3_bucket import StorageUnavailable
@@ -32,7 +33,11 @@ from .limits import (
     OBJECT_QUOTA_BYTES,
     OBJECT_WARNING_SHARE,
     RETRY_AFTER_SECONDS,
+    TRANSFER_THREADS,
 )
+
+PARALLEL_CHECK_BYTES: Final = 2**14
+"""Files of at least this mean size are checked in several threads. For smaller ones, threads contend for the GIL."""
 
 _log = logging.getLogger(__name__)
 
@@ -221,8 +226,8 @@ class ImageFileStore:
         self._warn()
         return is_new
 
-    def _keep(self, digest: bytes, data: bytes) -> bool:
-        if not is_plain(data) and not is_encrypted_image(data):
+    def _keep(self, digest: bytes, data: bytes, *, is_checked: bool = False) -> bool:
+        if not is_checked and not is_encrypted_image(data):
             check_image(data)
         with self._lock:
             if digest in self.files:
@@ -245,11 +250,23 @@ class ImageFileStore:
         If a file cannot be stored, its error is raised. Other files may have been stored by then.
         """
         if self.files.remote is None:
-            kept = sum(self._keep(*file) for file in files)
+            kept = self._keep_in_order(files)
             self._warn()  # only once, because it queries the disk
             return kept
         with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
             return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
+
+    def _keep_in_order(self, files: Sequence[tuple[bytes, bytes]]) -> int:
+        """Store files one after the other, while other threads check the PNGs that follow.
+
+        Decoding needs much more memory than that check, so it stays in this thread.
+        """
+        contents = [data for _, data in files]
+        if sum(map(len, contents)) < PARALLEL_CHECK_BYTES * len(files):
+            return sum(self._keep(*file) for file in files)
+        with ThreadPoolExecutor(min(TRANSFER_THREADS, usable_cores()), "image-check") as pool:
+            checked = zip(files, pool.map(is_intact_png, contents), strict=True)
+            return sum(self._keep(*file, is_checked=is_intact) for file, is_intact in checked)
 
     def check_size(self, size: int) -> None:
         """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""

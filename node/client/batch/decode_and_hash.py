@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from ....media.files.file_sources import Source
@@ -26,7 +26,7 @@ from .watermark_reading import (
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
 
-GROUP_BYTES: Final = 2**20
+GROUP_BYTES: Final = 2**22
 """Image files are collected up to this total size, and then decoded together."""
 
 _LARGE_IMAGE: Final = threading.Lock()
@@ -119,36 +119,30 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
 
 
 def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
-    digest = pixel_hash(pixels)
-    return ImageFacts(
+    facts = ImageFacts(
         name=file.name,
-        pixel_hash=digest,
+        pixel_hash=pixel_hash(pixels),
         file_hash=file_hash(file.data),
         look=look,
         width=pixels.width,
         height=pixels.height,
         size_bytes=len(file.data),
         media_type=pixels.media_type,
-        watermark=examine_watermark(file.data, pixels, digest),
-        model=read_model(file.data),
-        stand_ins=read_stand_ins(file.data),
-        disclosures=_disclosures(file.data),
-        is_composite=_is_composite(file.data),
-        has_covered_faces=states_covered_faces(file.data),
     )
+    return facts if has_only_pixels(file.data) else _with_metadata(facts, file.data, pixels)
 
 
-def _is_composite(data: bytes) -> bool:
-    if has_only_pixels(data):  # skips the metadata parsers for batches of small faces
-        return False
+def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:
+    """Add what the file's metadata says, and the watermark that it declares."""
+    from ....media.marks.facts.sensitive_metadata import find_disclosures
     from ....media.marks.source_type_writer import states_composite
 
-    return states_composite(data)
-
-
-def _disclosures(data: bytes) -> tuple[str, ...]:
-    if has_only_pixels(data):  # skips the metadata parsers for batches of small faces
-        return ()
-    from ....media.marks.facts.sensitive_metadata import find_disclosures
-
-    return find_disclosures(data)
+    return replace(
+        facts,
+        watermark=examine_watermark(data, pixels, facts.pixel_hash),
+        model=read_model(data),
+        stand_ins=read_stand_ins(data),
+        disclosures=find_disclosures(data),
+        is_composite=states_composite(data),
+        has_covered_faces=states_covered_faces(data),
+    )

@@ -79,12 +79,15 @@ class HashingWorker:
         stop_worker(self.process)
 
 
+def has_metadata_facts(image: ImageFacts) -> bool:
+    """Return whether an image has facts for which `FACTS` has no room, so that the parent must examine it again."""
+    kinds = image.is_composite or image.has_covered_faces
+    return bool(image.watermark or image.model or image.stand_ins or image.disclosures or kinds)
+
+
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
-    if isinstance(found, BatchRejected):
+    if isinstance(found, BatchRejected) or has_metadata_facts(found):
         return REFUSED
-    kinds = found.is_composite or found.has_covered_faces
-    if found.watermark or found.model or found.stand_ins or found.disclosures or kinds:
-        return REFUSED  # `FACTS` has no room for these, so the parent examines the image again
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),
         *(found.width, found.height, found.size_bytes),

@@ -17,10 +17,12 @@ from queue import SimpleQueue
 from typing import Final
 
 from ....media.files.file_sources import FolderSource, Source
+from ....media.formats.identification import PNG
+from ....media.pixels.png_batch_decoder import MANY_SIDE_PIXELS_MAX
 from ....media.system.resources import usable_cores
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
-from .hashing_worker_process import HashingWorker, can_start
+from .hashing_worker_process import HashingWorker, can_start, has_metadata_facts
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20
@@ -159,8 +161,15 @@ class _SmallImages:
 
 
 def _are_small(examined: Sequence[ImageFacts | BatchRejected]) -> bool:
-    sizes = [found.size_bytes for found in examined if isinstance(found, ImageFacts)]
-    return bool(sizes) and sum(sizes) < SMALL_BYTES * len(sizes)
+    """Return whether the files have few bytes, or are unmarked PNGs of a size that is decoded in bulk."""
+    images = [found for found in examined if isinstance(found, ImageFacts)]
+    has_few_bytes = sum(image.size_bytes for image in images) < SMALL_BYTES * len(images)
+    return has_few_bytes or (bool(images) and all(map(_suits_bulk_decoding, images)))
+
+
+def _suits_bulk_decoding(image: ImageFacts) -> bool:
+    is_small = max(image.width, image.height) <= MANY_SIDE_PIXELS_MAX
+    return is_small and image.media_type == PNG.media_type and not has_metadata_facts(image)
 
 
 def _check_size(source: Source, first: ImageFacts, image: ImageFacts) -> None:

@@ -7,8 +7,18 @@ import zlib
 import pytest
 
 from facechain.media.formats.identification import PNG_SIGNATURE
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
 from facechain.media.pixels.pixel_hashing import decode_image
-from facechain.media.pixels.png_batch_decoder import SIDE_PIXELS_MAX, decode_png_batch, is_plain, may_be_plain
+from facechain.media.pixels.png_batch_decoder import (
+    MANY,
+    MANY_SIDE_PIXELS_MAX,
+    SIDE_PIXELS_MAX,
+    decode_png_batch,
+    has_only_pixels,
+    is_plain,
+    may_be_plain,
+)
+from facechain.media.pixels.png_batch_hashing import hash_png_batch
 
 
 def chunk(name: bytes, data: bytes) -> bytes:
@@ -78,6 +88,36 @@ def test_every_filter_and_size_gives_the_pixels_of_the_decoder() -> None:
 def test_everything_else_is_left_to_the_decoder(file: bytes) -> None:
     assert list(decode_png_batch([file])) == []
     assert not is_plain(file)
+
+
+@pytest.mark.parametrize(
+    "side, count, is_bulk",
+    [
+        (MANY_SIDE_PIXELS_MAX, MANY, True),
+        (MANY_SIDE_PIXELS_MAX, MANY - 1, False),
+        (MANY_SIDE_PIXELS_MAX + 1, MANY, False),
+    ],
+)
+def test_larger_images_are_decoded_together_only_if_there_are_many(side, count, is_bulk) -> None:
+    draw = random.Random(5)
+    files = [
+        png(b"".join(bytes([row % 5]) + draw.randbytes(3 * side) for row in range(side)), side, side)
+        for _ in range(count)
+    ]
+    found = [(pixels.rgb, look) for _, pixels, look in hash_png_batch(files)]
+    assert found == [(pixels.rgb, perceptual_hash(pixels)) for pixels in map(decode_image, files) if is_bulk]
+
+
+def test_pixels_in_several_chunks_are_joined_unless_something_lies_between() -> None:
+    packed = zlib.compress(b"\0abcdef\0ghijkl")
+    first, second = chunk(b"IDAT", packed[:5]), chunk(b"IDAT", packed[5:])
+    whole, with_text, damaged = (
+        PLAIN[:33] + first + rest + PLAIN[-12:]
+        for rest in (second, chunk(b"tEXt", b"a\0b") + second, second[:-4] + bytes(4))
+    )
+    ((positions, pixels),) = decode_png_batch([whole, with_text, damaged])
+    assert (positions, pixels.tobytes()) == ([0], b"abcdefghijkl")
+    assert (has_only_pixels(whole), has_only_pixels(with_text)) == (True, False)
 
 
 def test_the_first_bytes_tell_what_is_worth_a_try() -> None:

@@ -5,9 +5,10 @@ import pytest
 from facechain.consensus.base.hashing import sha256
 from facechain.media.pixels.pixel_hashing import ImageRejected
 from facechain.node.api.base.error_responses import ApiProblem
-from facechain.node.api.base.image_file_storage import ImageFileStore, media_type
+from facechain.node.api.base.image_file_storage import PARALLEL_CHECK_BYTES, ImageFileStore, media_type
 from facechain.node.api.base.limits import OBJECT_BYTES_MAX
 from support.pictures import make_picture
+from support.portrait import portrait_file
 
 
 def test_what_was_put_is_got_again_and_counted_after_reopening(tmp_path: Path) -> None:
@@ -60,3 +61,18 @@ def test_bytes_that_are_no_image_or_too_many_are_refused(tmp_path: Path) -> None
         folder.put(sha256(large), large)
     with pytest.raises(ApiProblem, match="object-mismatch"):
         folder.put(sha256(b"other"), make_picture(1).data)
+
+
+def test_files_that_are_checked_in_parallel_are_stored_up_to_the_first_damaged_one(tmp_path):
+    contents = [
+        portrait_file(1, 200),
+        portrait_file(2, 200, "JPEG"),
+        portrait_file(3, 200)[:-900],
+        portrait_file(4, 200),
+    ]
+    assert sum(map(len, contents)) > PARALLEL_CHECK_BYTES * len(contents)
+    store, files = ImageFileStore.open(tmp_path), [(sha256(data), data) for data in contents]
+    with pytest.raises(ImageRejected):
+        store.keep_all(files)
+    assert [digest in store for digest, _ in files] == [True, True, False, False]
+    assert store.keep_all([files[0], files[3], files[3]]) == 1

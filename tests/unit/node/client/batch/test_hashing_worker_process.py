@@ -98,6 +98,24 @@ def test_a_batch_is_the_same_with_processes(source, tmp_path: Path, monkeypatch)
     assert _shown(together.damaged) == _shown(alone.damaged)
 
 
+@pytest.mark.parametrize(
+    "changes, is_small",
+    [
+        ({}, True),
+        ({"width": 129}, False),
+        ({"media_type": "image/webp"}, False),
+        ({"is_composite": True}, False),
+    ],
+)
+def test_unmarked_pngs_that_are_decoded_in_bulk_count_as_small_whatever_their_bytes(
+    source, changes, is_small
+) -> None:
+    image = replace(
+        examine_names(source, NAMES)[0], width=128, height=128, size_bytes=40_000, media_type="image/png"
+    )
+    assert images_module._are_small([replace(image, **changes)]) == is_small
+
+
 def test_a_program_that_embeds_python_is_not_started_anew(monkeypatch) -> None:
     assert can_start()
     for executable in ("/opt/studio/studio", "", None):
