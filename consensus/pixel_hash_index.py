@@ -9,7 +9,10 @@ The chain state stores only each run's Merkle root and a hash chain over all run
 pixel hashes themselves. The index depends only on which images were registered at which height. Proofs
 against it are in :mod:`.audit.absence`.
 
-Source: ``docs/protocol.md``, section "Record index"; ``docs/adr/0018-proof-of-absence.md``.
+File hashes are not committed to. They would double the cost and the proof, and say nothing about the same
+pixels in another file.
+
+Source: ``docs/protocol.md``, section "Record index".
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 An author's usage is stored in the same state entry as its sequence number and is overwritten each day, so it
 does not make the state grow.
 
+Without a quota, one submitter or a thief of its key could fill every node's disk. It is a consensus rule
+because a node's own limit would not bind a producer. A day is counted in blocks, since the times of headers
+may jump. It begins with the author's first statement after its last day, so authors do not all wait for the
+same moment. A rotated key passes its usage on, or rotation would lift the limit.
+
 Source: ``docs/protocol.md``, section "Version 2".
 """
 

@@ -5,6 +5,9 @@ Every entry in the parameters, roles, sequences and stages tables is also a leaf
 tree, which :meth:`State.root` updates. A role entry keeps every height interval in which the role was held,
 so a proof against the current root shows who was authorised at any earlier height.
 
+Keeping the intervals spares a node from storing old versions of the tree. It also means that a revoked role
+stays visible for ever.
+
 Source: ``docs/protocol.md``, section "State".
 """
 

@@ -3,6 +3,9 @@
 A node stops at the first block of a version that it does not support. The rules that differ between versions
 are in the modules that check them, behind :func:`has_v2_rules`.
 
+There is one schedule at a time. Each decision replaces the one before and voids older requests, so that a
+late approval cannot bring back an upgrade that was cancelled.
+
 Source: ``docs/protocol.md``, sections "State" and "State transition".
 """
 

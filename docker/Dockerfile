@@ -2,7 +2,8 @@
 #   docker build -f docker/Dockerfile --target validator -t facechain:validator .
 #   docker build -f docker/Dockerfile --target producer  -t facechain:producer  .
 # The validator does not include torch. PIP_ARGS may name another index, for example one with a CPU-only torch.
-# The image's version names the commit. FACECHAIN_BUILD_VERSION sets it exactly (docs/containers.md).
+# The image's version names the commit, followed by `.unchecked`. To set it exactly, pass what `facechain --version`
+# prints as FACECHAIN_BUILD_VERSION. PYTHON_IMAGE needs Python 3.11 or newer, and apt-get for the producer.
 
 ARG PYTHON_IMAGE=python:3.12-slim-bookworm
 

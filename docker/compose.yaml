@@ -4,7 +4,7 @@
 #   docker compose -f docker/compose.yaml exec -T validator1 cat /data/genesis.json > trial-genesis.json
 #   facechain audit HASH --api http://127.0.0.1:7441 --trust-network trial-genesis.json
 #   docker compose -f docker/compose.yaml down --volumes
-# The keys that `found` makes have no passphrase: this network is for trying things out (docs/containers.md).
+# The keys that `found` makes have no passphrase: this network is for trying things out (docs/operations.md).
 
 name: facechain
 

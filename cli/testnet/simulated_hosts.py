@@ -6,6 +6,9 @@ hosts, and the hosts can reach nothing beyond it.
 
 The module runs ip(8), iptables(8) and nsenter(1). Filtering needs an external program anyway, and a netlink
 library would be one more dependency for validators.
+
+The namespaces have names, so that a killed node keeps its address and its partition. They must therefore be
+removed explicitly. Containers would start slowly, and need a daemon and images.
 """
 
 from __future__ import annotations

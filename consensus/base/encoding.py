@@ -5,6 +5,10 @@ shortest form. Maps, floats, extension types, negative integers and trailing byt
 value has exactly one encoding. The ``as_*`` functions check the type and size of a decoded field and raise
 DecodeError.
 
+Hashes and signatures cover bytes, which is why a value must not have two encodings. Structures are arrays by
+position, since maps would be larger and need a rule for the order of keys. Decoders do not skip unknown
+fields, so a new field needs a new version of the encoding.
+
 Source: MessagePack specification; ``docs/protocol.md``, section "Encoding".
 """
 

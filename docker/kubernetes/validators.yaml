@@ -1,4 +1,15 @@
-# Three validators that join an existing network. docs/containers.md says what to create first.
+# Three validators that join an existing network.
+# Push the image to your registry, and enter its name and your network's peers below. Then run:
+#   kubectl create configmap facechain-genesis --from-file=genesis.json
+#   kubectl create secret generic facechain-api-token --from-literal=api-token="$(openssl rand -hex 32)"
+#   kubectl apply -f docker/kubernetes/validators.yaml
+#
+# Use a storage class with block volumes, not NFS. Mount secrets with mode 0440, since the node refuses 0644.
+# To be reached from outside the cluster, a pod needs its own service, and that address in FACECHAIN_NODE_ADVERTISE.
+# To mine, copy the StatefulSet under another name with one replica, because two nodes must not share a key.
+# Mount the key and its passphrase from a secret, and set FACECHAIN_NODE_MINE, FACECHAIN_NODE_MINING_KEY and
+# FACECHAIN_PASSPHRASE_FILE.
+#
 # These manifests are checked against the Kubernetes schema, but have not been run on a cluster.
 
 # Gives each pod a name in DNS, also while it starts.

@@ -4,6 +4,9 @@ The module `ray_engine` does the same on a cluster. Every engine divides the ima
 fixed-size groups (micro-batches), and computes each group on one thread. All engines therefore give the same
 bytes. Steps that need all images at once, such as removing duplicates and clustering, are in the module
 `produce`.
+
+The last bit of a floating-point network may still differ between types of processor. A failed reproduction
+therefore does not prove fraud.
 """
 
 from __future__ import annotations

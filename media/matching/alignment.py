@@ -2,6 +2,9 @@
 
 Three searches, the cheapest first, propose placements (affine transforms), and each is refined to sub-pixel
 accuracy. `differences` then decides whether the aligned images agree.
+
+Keypoints are only one of the searches, because a face of 32 pixels has too few. A learned descriptor would
+need a model on every validator, and would not show which region was changed.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ Images that facechain generates already have a seed and a number. For other imag
 them and saves them in a JSON file in the output folder. This module needs no NumPy, so every node can import
 it.
 
+The code has only 4 bytes of the commitment, and anybody can search for a collision. A look-up therefore lists
+all registrations that a code names, and the watermark proves none of them.
+
 Source: ``docs/protocol.md``, section "Watermarks".
 """
 

@@ -6,8 +6,8 @@ wave's complex amplitude is called its "carrier". The signs of its real and imag
 The waves with the lowest frequencies, called "pilots", store no data. Their phases are fixed, so a reader can
 use them to find out how the image was scaled, rotated and shifted.
 
-The pattern is public, so anyone can read a watermark, and anyone can embed one
-(docs/adr/0021-a-watermark-that-everybody-can-read.md).
+The pattern is public, so anyone can read a watermark, and anyone can embed one. It must never change,
+or the images in circulation could no longer be read. `docs/architecture.md` gives the reasons.
 """
 
 from __future__ import annotations

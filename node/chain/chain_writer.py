@@ -7,6 +7,9 @@ catch-up and fast mining commit in groups without a timer.
 
 A change runs to completion even if its caller is cancelled. If the store fails (a full disk, a read error),
 the caller gets the error, committed data stays readable, and :meth:`ChainRunner.retry` resumes the change.
+
+Validating on the loop would stall all peers during a large batch. Changing the header tree in the thread
+would need locks in every state machine that reads it.
 """
 
 from __future__ import annotations

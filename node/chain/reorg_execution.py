@@ -2,6 +2,9 @@
 
 Everything happens in one write transaction, and a very large plan is cut short and continued in the next. The
 header tree is not changed, so this can run in a worker thread.
+
+A plan is cut because a transaction holds all its changes in memory. Readers see a shorter chain in between.
+Opening the store finishes a reorganisation that a crash interrupted.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ This is multi-index hashing (Norouzi, Punjani and Fleet, "Fast Search in Hamming
 Hashing", 2012). Each hash is cut into 12 pieces, and each piece is the key in one look-up table. If two
 hashes differ in at most 48 bits, then one of their pieces differs in at most 4 bits. Looking up every key
 within 4 bits of the query's pieces therefore misses nothing.
+
+A graph of near neighbours (HNSW) would miss some copies, and could not drop the images of a reorganised
+block.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The in-memory index is only a cache of the store. Each search checks it against the given snapshot and scans
 any blocks that it lacks, so it needs no notification of new blocks or reorganisations. Pruning does not
-remove perceptual hashes. See `docs/scaling.md`, section "Search".
+remove perceptual hashes. The first search builds the index, so a node that is never searched has none.
 """
 
 from __future__ import annotations

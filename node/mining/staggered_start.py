@@ -4,6 +4,9 @@ Without this, all producers of an idle network would start at the same instant, 
 would find competing blocks that are then discarded. The order is a convention, not a consensus rule: a block
 mined out of turn is still valid, and absent producers delay the others by at most :data:`PLACES_MAX` time
 slots.
+
+Random delays would not do, since two producers may draw nearly the same one. `tests/simulation/idle.py`
+measures the effect.
 """
 
 from __future__ import annotations

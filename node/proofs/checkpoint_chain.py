@@ -49,13 +49,14 @@ from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, 
 BLOCKS_BACK_MAX: Final = 250_000
 """Maximum number of blocks that are undone to reconstruct the ledger state at the newest checkpoint.
 
-That is a month of blocks, and a few seconds of work.
+That is 174 days at one block a minute, and a few seconds of work.
 """
 
 OLD_BLOCKS_BACK_MAX: Final = 4_000_000
 """Maximum number of blocks that are undone to find out who the administrators were at an older checkpoint.
 
-That is over a year of blocks, and half a minute of work. The rest of that ledger state is not needed.
+That is over seven years at one block a minute, and half a minute of work. The rest of that ledger state is not
+needed.
 """
 
 PATIENCE_SECONDS: Final = 1.0

@@ -1,7 +1,7 @@
 """How fast a block reaches a large network, and what that costs: the real synchroniser on thousands of nodes.
 
     PYTHONPATH=tests .venv/bin/python tests/simulation/propagation.py --nodes 1000 10000 --blocks 50 10 \\
-        --plot docs/img/propagation.png
+        --plot propagation.png
 
 Every node is the real `Synchronizer` on a header tree of its own, which also chooses who announces blocks to it with
 their leaves, and changes its mind as blocks come; work, seals and state are not checked, their time is a constant. Nodes open 8 connections to random others. Latency: lognormal round trips with a median of 140 ms, a fifth
@@ -333,7 +333,7 @@ def report(nodes: int, passages: Sequence[Passage]) -> dict[str, object]:
 
 
 def row(figures: Mapping[str, object], name: str) -> str:
-    """Return a table row with every figure; docs/scaling.md has a selection."""
+    """Return a table row with every figure; docs/benchmarks.md has a selection."""
     times = figures["seconds"]
     assert isinstance(times, dict)
     cells = [" / ".join(f"{value:.2f}" for value in quantiles.values()) for quantiles in times.values()]

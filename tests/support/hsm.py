@@ -1,4 +1,4 @@
-"""Keys that never leave SoftHSM, and the commands that sign with them as docs/hsm.md shows."""
+"""Keys that never leave SoftHSM, and the commands that sign with them as docs/create-network.md shows."""
 
 import shlex
 import subprocess

@@ -6,6 +6,9 @@ module converts that list, updates its hash in the claim, and signs the claim. E
 through the padding fields that C2PA defines, so nothing in the file moves and the hash of the image stays
 valid.
 
+The library's signing callback could make the correction too, but reserves 10 kB for each signature. This
+module can go once the library writes byte strings.
+
 Source: C2PA technical specification 2.2, sections "Soft Binding", "Going Back and Filling In" and
 "Time-stamps"; RFC 9052, section 4.4.
 """

@@ -41,8 +41,8 @@ def test_every_table_says_what_its_keys_and_values_are() -> None:
 
 
 def test_the_page_says_how_a_store_comes_to_this_schema() -> None:
-    page = (Path(__file__).parents[4] / "docs" / "upgrade.md").read_text(encoding="utf-8")
-    upgrade = page.split("\n## Store schemas\n")[1].split("\n## ")[0]
+    page = (Path(__file__).parents[4] / "docs" / "operations.md").read_text(encoding="utf-8")
+    upgrade = page.split("\n### Store schemas\n")[1].split("\n## ")[0]
     assert re.findall(r"^\| (\d+) \|", upgrade, re.MULTILINE)[-1] == str(SCHEMA_VERSION)
 
 
