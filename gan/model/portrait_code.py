@@ -3,7 +3,7 @@
 The input is one row of `DIMENSION` numbers, called a code. It has three parts:
 
 - The *person* decides who is shown. For a new person, its numbers are drawn from the standard normal distribution.
-- The *scene* decides light, background and framing. It is drawn in the same way, anew for each image.
+- The *scene* decides light, background and framing. It is drawn in the same way, again for each image.
 - The *attributes* are requested by name, such as the age group. `ATTRIBUTES` lists their values.
 
 Training and generating share these definitions, so a change here needs a newly trained model.

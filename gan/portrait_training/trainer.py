@@ -51,7 +51,7 @@ CUT_PIXELS: Final = 8
 
 Otherwise the generator learns patterns that fool them at one position only.
 """
-WEIGHTS: Final = {"pixels": 10.0, "features": 1.5, "identity": 2.0, "critic": 0.16, "grid": 4.0}
+WEIGHTS: Final = {"pixels": 10.0, "features": 1.5, "shared": 2.0, "identity": 2.0, "critic": 0.25, "grid": 4.0}
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
@@ -158,6 +158,9 @@ class PortraitTrainer(Trainer):
             "features": feature_distances(
                 [_focused(layer[:-new]) for layer in fake_layers], list(map(_focused, real_layers))
             ).sum(),
+            "shared": sum(
+                _shared_error(one[:-new], two) for one, two in zip(fake_layers, real_layers, strict=True)
+            ),
             "grid": grid_pattern(fake, 4),
             "identity": (embeddings - wanted).norm(dim=1).mean(),
             "critic": fooling_loss(margins),
@@ -197,6 +200,18 @@ class PortraitTrainer(Trainer):
 def _focused(maps: Tensor) -> Tensor:
     """Weigh feature maps by `_FOCUS`, squared. Around the face, matching features on average would draw a fixed texture."""
     return maps * functional.adaptive_avg_pool2d(_FOCUS.to(maps.device)[None] ** 2, maps.shape[-1])
+
+
+def _shared_error(fake: Tensor, real: Tensor) -> Tensor:
+    """Return the square of the error that all redrawn faces share, relative to the variance of the real features.
+
+    A code says little about ears, hair and clothes. The discriminator judges each image alone, so without this loss the
+    generator draws the same ones into every image. Only errors of different images are multiplied. That leaves
+    variation free, which the square of the mean error would punish.
+    """
+    errors, pairs = fake - real.detach(), len(fake) * (len(fake) - 1)
+    products = errors.sum(dim=0).square() - errors.square().sum(dim=0)
+    return products.mean() / pairs / (real.detach().var(dim=0).mean() + 1e-6)
 
 
 def _pixel_loss(fake: Tensor, real: Tensor) -> Tensor:
