@@ -18,7 +18,7 @@ from ..common.options import LongNameOption, examples, file_option, folder_optio
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from . import status_tables
-from .control_nodes import TrialNetwork
+from .control_nodes import ANY_PORT, TrialNetwork
 from .create import UNSET, WALLET_KEYS, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
@@ -417,6 +417,11 @@ def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
     say(
         f"  export FACECHAIN_API={network.nodes[0].url} FACECHAIN_DATA_DIR={shlex.quote(str(record.wallet.root))}"
     )
+    if (peer := network.nodes[0].peer) is not None:
+        say("add a node of your own with:")
+        say(f"  facechain node start --peers {peer} --genesis {shlex.quote(str(record.genesis_file))} \\")
+        # A data directory belongs to one network, so its name must differ for the next test network.
+        say(f"    --data-dir node-{record.network_id.hex()[:8]} --listen {ANY_PORT} --api {ANY_PORT}")
     say("mark and register an image with:")
     say(f"  export TOKEN=$(cat {shlex.quote(str(record.signing_token_file))})")
     say("""  curl --fail -H "Authorization: Bearer $TOKEN" -H 'Content-Type: image/png' \\""")
