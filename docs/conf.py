@@ -24,10 +24,10 @@ html_show_copyright = False
 
 
 def add_menu(_application: Any, page: str, source: list[str]) -> None:
-    """Make the site's menu from the lists of links on two pages, which so stay plain Markdown in a checkout."""
-    if page.startswith("tests/"):  # linked from the page on testing, and not in the menu
+    """Make the site's menu from the lists of links in the index, which so stays plain Markdown in a checkout."""
+    if page.startswith("tests/"):  # linked from CONTRIBUTING.md, and not in the menu
         source[0] = f"---\norphan: true\n---\n{source[0]}"
-    if page in {"docs/index", "docs/decisions"}:
+    if page == "docs/index":
         for title, section in re.findall(r"^#+ (.+)\n([^#]*)", source[0], re.MULTILINE):
             if entries := re.findall(r"^- \[(.+)\]\((.+)\.md\)$", section, re.MULTILINE):
                 lines = "".join(f"{text.replace('`', '')} <{target}>\n" for text, target in entries)

@@ -38,9 +38,8 @@ def test_every_link_leads_somewhere(page: Path) -> None:
 
 def test_the_index_leads_to_every_page_of_the_manual() -> None:
     docs = ROOT / "docs"
-    lists = "".join((docs / name).read_text("utf-8") for name in ("index.md", "decisions.md"))
     pages = {page.relative_to(docs).as_posix() for page in docs.rglob("*.md")}
-    assert pages - set(LINK.findall(lists)) == {"index.md"}
+    assert pages - set(LINK.findall((docs / "index.md").read_text("utf-8"))) == {"index.md"}
 
 
 def test_a_broken_link_is_seen(tmp_path: Path) -> None:
