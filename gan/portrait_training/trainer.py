@@ -51,7 +51,14 @@ CUT_PIXELS: Final = 8
 
 Otherwise the generator learns patterns that fool them at one position only.
 """
-WEIGHTS: Final = {"pixels": 10.0, "features": 1.5, "shared": 2.0, "identity": 2.0, "critic": 0.25, "grid": 4.0}
+WEIGHTS: Final = {
+    "pixels": 10.0,
+    "features": 1.5,
+    "shared": 4.0,
+    "identity": 2.0,
+    "critic": 0.25,
+    "grid": 4.0,
+}
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")

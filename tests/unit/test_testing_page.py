@@ -10,8 +10,8 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 TESTS = ROOT / "tests"
-PAGE = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8")
-CASES = (TESTS / "README.md").read_text(encoding="utf-8")
+PAGE = (TESTS / "README.md").read_text(encoding="utf-8")
+CASES = (TESTS / "cases.md").read_text(encoding="utf-8")
 NAMED = re.compile(r"`((?:\w+/)*test_\w+\.py)(?:::(test_\w+))?`")
 
 
@@ -21,7 +21,7 @@ def holds(path: Path, test: str) -> bool:
 
 @pytest.mark.slow
 def test_every_case_names_a_test_that_is_there() -> None:
-    cases = [line for line in CASES.splitlines() if line.startswith("| ") and line != "| case | test |"]
+    cases = [line for line in CASES.splitlines() if line.startswith("| ") and not line.endswith(" | test |")]
     assert len(cases) >= 40
     assert [line for line in cases if not NAMED.search(line)] == []
     missing = [
@@ -32,21 +32,10 @@ def test_every_case_names_a_test_that_is_there() -> None:
     assert missing == []
 
 
-@pytest.mark.parametrize("page", ["training-privacy.md", "private-images.md", "trust.md"])
-def test_every_guarantee_about_privacy_and_trust_names_a_test_that_is_there(page: str) -> None:
-    """Each section of these pages ends with a comment that lists its guarantees, each with its tests."""
-    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
-    sections = [
-        section.strip().partition("\n") for section in re.split(r"^##+ ", text, flags=re.MULTILINE)[1:]
-    ]
-    assert [title for title, _, body in sections if body and "<!-- tests" not in body] == []
-    lists = re.findall(r"<!-- tests\n(.*?)\n-->", text, re.DOTALL)
-    lines = [line for guarantees in lists for line in guarantees.splitlines()]
-    assert len(lines) >= 20
-    assert [line for line in lines if not re.fullmatch(r"\S.*:|  [\w/]+\.py::test_\w+", line)] == []
-    assert not any(re.search(r":$(?!\n  )", guarantees, re.MULTILINE) for guarantees in lists)
-    named = [line.strip().split("::") for line in lines if line.startswith("  ")]
-    assert [(file, test) for file, test in named if not holds(TESTS / file, test)] == []
+@pytest.mark.parametrize("title", ["Privacy of images", "Privacy of training", "What a proof shows"])
+def test_the_promises_about_privacy_and_trust_are_among_the_cases(title: str) -> None:
+    (section,) = (part for part in CASES.split("\n## ") if part.startswith(title))
+    assert len(NAMED.findall(section)) >= 20
 
 
 def test_the_page_names_every_family_of_tests() -> None:

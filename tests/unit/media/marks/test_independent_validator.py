@@ -19,7 +19,7 @@ INSTALLED = os.environ.get("C2PA_TS")
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not INSTALLED, reason="C2PA_TS does not name a folder with c2pa-ts; see docs/testing.md")
+@pytest.mark.skipif(not INSTALLED, reason="C2PA_TS does not name a folder with c2pa-ts; see tests/README.md")
 def test_c2pa_ts_accepts_our_manifests_and_notices_a_change(tmp_path):
     joined = Image.new("RGB", (768, 448))
     for place in range(2):
