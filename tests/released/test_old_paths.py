@@ -131,8 +131,8 @@ def test_the_manual_names_the_whole_python_api() -> None:
     from facechain.media import anonymization, marks
     from facechain.node import client
 
-    section = (ROOT / "docs" / "compatibility.md").read_text("utf-8").partition("## Python API")[2]
-    named = set(re.findall(r"`(\w+)`", section.partition("\n## ")[0]))
+    page = (ROOT / "docs" / "python.md").read_text("utf-8")
+    named = set(re.findall(r"^### `(\w+)`$", page, re.MULTILINE))
     assert named == {*client.__all__, *marks.__all__, *anonymization.__all__}
 
 
