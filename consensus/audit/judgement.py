@@ -5,7 +5,7 @@ is therefore *verified* only if the proof agrees with something that the auditor
 own block headers (:class:`TrustAnchors`). The result also shows whether the registration was withdrawn, or
 its author's key was reported as compromised.
 
-Source: ``docs/audit.md``.
+Source: ``docs/check.md``, section "Audit".
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} gets more images than it can mark"
-          action: "mark in your own processes with the Python client; see docs/service.md"
+          action: "mark in your own processes with the Python client; see docs/marks.md"
       - alert: FacechainMarkingBacklogOld
         expr: facechain_marking_backlog_age_seconds > 3600
         for: 5m

@@ -5,6 +5,9 @@ accuracy. `differences` then decides whether the aligned images agree.
 
 Keypoints are only one of the searches, because a face of 32 pixels has too few. A learned descriptor would
 need a model on every validator, and would not show which region was changed.
+
+A pasted image that was cropped to less than about half may not be aligned. Neither may a tile of a collage
+that consists mostly of a repeated pattern. Both are then reported as different images.
 """
 
 from __future__ import annotations

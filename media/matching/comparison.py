@@ -1,7 +1,7 @@
 """Compares an image with a registered one that was found by perceptual hash or watermark.
 
 The outcome is `SAME`, `CHANGED` or `DIFFERENT`, and the thresholds between them are defined here.
-`media.verdict` interprets the outcome. Source: ``docs/matching.md``.
+`media.verdict` interprets the outcome. ``docs/check.md`` describes it for users.
 """
 
 from __future__ import annotations

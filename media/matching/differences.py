@@ -1,6 +1,9 @@
 """Finds where two aligned images differ by more than re-encoding, scaling and recolouring can explain.
 
-docs/matching.md reports the accuracy, measured on images that were not used to tune the thresholds.
+docs/benchmarks.md reports the accuracy, measured on images that were not used to tune the thresholds.
+
+An edit that is faint, or only a few pixels wide at the compared size, goes unnoticed. Moiré from scaling without
+anti-aliasing can count as an edit, and so can the bands that a palette without dithering leaves in smooth areas.
 """
 
 from __future__ import annotations

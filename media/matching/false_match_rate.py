@@ -1,6 +1,6 @@
 """Estimates how often a perceptual hash search matches an unrelated image.
 
-Source: ``docs/matching.md``, section "False matches".
+Source: ``docs/benchmarks.md``, section "Matching".
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A match says nothing about what lies around it, which may be a real photograph. A frame, or a page of text, does
 not count as something else. Coordinates run from 0 to 1 across each image.
+
+A photograph that is almost one flat colour is therefore taken for a frame. Content that was pasted into the
+middle of a registered image counts as an edit, however large it is.
 """
 
 from __future__ import annotations

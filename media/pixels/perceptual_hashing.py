@@ -44,7 +44,7 @@ MATCH_DISTANCE = 48
 """The greatest Hamming distance at which an image counts as a visual match of a registered one.
 
 Chosen from what tests/bench/bench_looks.py measures on 32 x 32 faces of the built-in generator (tables in
-docs/matching.md, section "Distances of the perceptual hash").
+docs/benchmarks.md, section "Matching").
 """
 
 MATCH_PAIRS_MEASURED = 1_999_000

@@ -3,7 +3,7 @@
 A perceptual hash describes the whole frame, so it changes when an image is mirrored, rotated, cropped, framed
 or captured in a screenshot. Each query transform undoes one such edit and hashes the result. Only the query
 is transformed; the chain holds one hash per image.
-Source: ``docs/matching.md``.
+``docs/benchmarks.md``, section "Matching", says how many copies are found.
 """
 
 from __future__ import annotations

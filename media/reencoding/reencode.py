@@ -1,4 +1,13 @@
-"""Re-encodes an image file with the re-encoder for its format."""
+"""Re-encodes an image file with the re-encoder for its format.
+
+Colour mode, transparency, frames, orientation and metadata are kept. Each format loses the following:
+
+    PNG     a palette, a transparent colour (it becomes alpha), interlacing, chunks that are unsafe to copy
+    JPEG    subsampling other than 4:4:4, 4:2:2 and 4:2:0
+    WebP    nothing
+    TIFF    layers, thumbnails, extra channels, a palette, JPEG compression
+    AVIF    more than 8 bits, gain maps, depth maps, HDR light levels, a crop
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Combines the results of checks, such as watermark and metadata, into a verdict on whether AI made an image.
 
-The table `RULES` says which result takes priority, as described in ``docs/detect.md``.
+The table `RULES` says which result takes priority.
 """
 
 from __future__ import annotations
@@ -50,7 +50,23 @@ RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
 )
 """The (finding, condition) pairs that rank the results of the detection checks, highest priority first.
 
-The first pair that any check's result satisfies decides the verdict.
+The first pair that any check's result satisfies decides the verdict. In words, the order is:
+
+1. The exact pixels are registered. The oldest registration decides between marked and withdrawn.
+2. A trusted signer's valid signature says that a camera took the image.
+3. It is a confirmed copy of a withdrawn image.
+4. A valid signature says that it is AI-generated.
+5. It matches a withdrawn image that is not available for comparison.
+6. It is a confirmed copy of a registered image.
+7. It resembles a registered image or carries its watermark, or its signature is broken and the file says
+   that it is AI-generated.
+8. It matches an image on a chain without a trust anchor.
+9. Only weak evidence says that it is AI-generated: unsigned metadata, an unchecked signature, an expired
+   certificate or an unknown watermark.
+10. The exact pixels are registered on a chain without a trust anchor.
+11. The registration, or else the file, states another origin.
+12. The registry was not asked, or its search was incomplete.
+13. Nothing was found.
 """
 
 HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(

@@ -4,7 +4,7 @@ The signature covers the whole object except its member `signature`, in the cano
 signed bytes start with a label of their own, so the signature is valid for nothing else, whatever text an
 uploaded image put into the answer.
 
-Source: ``docs/detect.md``, section "Signed results"; sub-measure 2.1.2 of the EU's Code of Practice on
+Source: ``docs/formats.md``, section "Detection results"; sub-measure 2.1.2 of the EU's Code of Practice on
 Transparency of AI-Generated Content.
 """
 

@@ -5,7 +5,7 @@ chunks of 64 KiB, so decryption fails if a chunk is changed, moved, removed or a
 hash of the image, which makes encryption deterministic. An interrupted submission can therefore recreate the
 files that it registered, and no two images share a nonce.
 
-Source: ``docs/private-images.md``, section "The format".
+Source: ``docs/formats.md``, section "Encrypted images".
 """
 
 from __future__ import annotations

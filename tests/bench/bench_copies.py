@@ -2,7 +2,7 @@
 
 Run: make bench BENCH=copies ARGS='FOLDER --photographs FOLDER'. The first folder holds at least four unmarked images,
 and the second real photographs into which they are pasted. Without it, the other images take their place. The output is the table in
-docs/watermarks.md, section "Which edits it survives". Each copy goes through the two steps that `facechain detect` takes for
+docs/benchmarks.md, section "Watermarks". Each copy goes through the two steps that `facechain detect` takes for
 a watermark: the watermark is read, and the copy is compared with the marked image. Perceptual hashes are not used.
 """
 

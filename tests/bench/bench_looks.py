@@ -2,7 +2,7 @@
 
 Prints one JSON line. Run: python tests/bench/bench_looks.py [--count N] [--images FOLDER|ZIP]
 (default: the embedded generator). `MATCH_DISTANCE` in media/pixels/perceptual_hashing.py is chosen from it, and the tables
-in docs/matching.md, section "Distances of the perceptual hash", are its output.
+in docs/benchmarks.md, section "Matching", are its output.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Prints one JSON line. Run: python tests/bench/bench_readings.py [--registered N] [--strangers N] [--copies N]
 [--images FOLDER|ZIP] (default: the embedded generator). `TRANSFORM_DISTANCE` in media/pixels/query_transforms.py is chosen from it,
-and the tables in docs/matching.md are its output.
+and the table of copies in docs/benchmarks.md, section "Matching", is from its output.
 
 Copies are made as people make them: the face is enlarged to 256 pixels, changed, and saved as a JPEG of quality 90.
 """

@@ -38,10 +38,10 @@ def detect(keeper, data_dir, tmp_path, monkeypatch):
 
 def test_the_first_example_of_the_page(detect, keeper, capsys):
     (example,) = re.findall(
-        r"^```python\n(.*?)^```$", (DOCS / "service.md").read_text("utf-8"), re.MULTILINE | re.DOTALL
+        r"^```python\n(.*?)^```$", (DOCS / "marks.md").read_text("utf-8"), re.MULTILINE | re.DOTALL
     )
     example = example.replace("http://127.0.0.1:7441", keeper.url)
-    exec(compile(example, "docs/service.md", "exec"), {"image": picture_of(make_portrait(256))})
+    exec(compile(example, "docs/marks.md", "exec"), {"image": picture_of(make_portrait(256))})
     assert capsys.readouterr().out == "sealed\n"
     assert detect(Path("cat.png")) == "verified"
 

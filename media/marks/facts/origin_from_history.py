@@ -6,6 +6,10 @@ This module collects those terms and combines them into one answer.
 
 Manifests are passed in as JSON in the C2PA library's format, even if `unverified_manifest` parsed them.
 
+An image is generated if it or one of its parents is, and no later step changes that. It is a composite if a step
+says so, if a component or input is generated, or if a generator edited a photograph. It is a camera's if a
+camera captured it or a parent, and nothing is generated.
+
 Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; IPTC's Digital Source Type
 vocabulary.
 """

@@ -2,6 +2,9 @@
 
 It is updated from a node, which is not trusted: headers and checkpoints are verified by
 `consensus.audit.light_client` and `consensus.audit.checkpoint_chain`.
+
+Keys that once formed a quorum can sign a false chain even after they were revoked. Remembering the newest
+checkpoint limits them to checkpoints from before it.
 """
 
 from __future__ import annotations
