@@ -6,7 +6,7 @@ It needs the extra `s3`. The server's address and the credentials come from the 
 from __future__ import annotations
 
 import errno
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +22,8 @@ SCHEME: Final = "s3://"
 KEY_BYTES_MAX: Final = 1_024
 CONNECTIONS: Final = 32
 """Most requests that are sent to the S3 server at the same time."""
+FOLDER_OPTIONS: Final = {"connect_timeout": 10, "read_timeout": 60, "max_pool_connections": CONNECTIONS}
+"""The options of botocore with which a command reads and writes a folder. Timeouts are in seconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,41 +62,62 @@ def location_of(given: Path | S3Path | str) -> Path | S3Path:
     return S3Path(bucket=bucket, key=key.rstrip("/"))
 
 
+class NoSuchKeyError(FileNotFoundError):
+    """The S3 bucket exists, but does not have the requested file."""
+
+
 class S3Client:
     """A connection to S3, which several threads may share. Every failed request raises an OSError with its URL."""
 
-    def __init__(self) -> None:
+    def __init__(self, options: Mapping[str, object] = FOLDER_OPTIONS) -> None:
+        """Create the client with these options of botocore. It connects on first use."""
         try:
             import s3fs
         except ImportError as error:
             raise MissingPackageError(
                 f"the package for S3 is not installed ({error})", hint=install_hint("s3")
             ) from error
-        options = {"connect_timeout": 10, "read_timeout": 60, "max_pool_connections": CONNECTIONS}
         self._files: Any = s3fs.S3FileSystem(
-            config_kwargs=options, use_listings_cache=False, skip_instance_cache=True
+            config_kwargs=dict(options), use_listings_cache=False, skip_instance_cache=True
         )
         self._files.retries = 1  # botocore already tries again
 
     def sizes(self, folder: S3Path, *, prefix: str | None = None) -> Iterator[tuple[str, int]]:
         """Yield the relative name and the size in bytes of each file in a folder and its subfolders."""
-        more: dict[str, str] = {}
+        token = None
         while True:
-            with _errors_naming(folder):
-                page = self._files.call_s3(
-                    "list_objects_v2", Bucket=folder.bucket, Prefix=folder.prefix + (prefix or ""), **more
-                )
-            for item in page.get("Contents", ()):
-                if not item["Key"].endswith("/"):  # some programs mark a folder with such an empty object
-                    yield item["Key"].removeprefix(folder.prefix), int(item["Size"])
-            if not page.get("IsTruncated"):
+            files, token = self.page(folder, token, prefix=prefix or "")
+            yield from files
+            if token is None:
                 return
-            more = {"ContinuationToken": page["NextContinuationToken"]}
 
-    def read(self, file: S3Path, size_bytes: int) -> bytes:
-        """Return the first `size_bytes` of a file, or all of a shorter one."""
+    def page(
+        self, folder: S3Path, token: str | None, *, prefix: str = "", limit: int = 1_000
+    ) -> tuple[list[tuple[str, int]], str | None]:
+        """Return the relative name and size in bytes of up to `limit` files in a folder, and the next page's token.
+
+        Pass None as `token` for the first page. The returned token is None after the last page.
+        """
+        more = {} if token is None else {"ContinuationToken": token}
+        with _errors_naming(folder):
+            answer = self._files.call_s3(
+                "list_objects_v2", Bucket=folder.bucket, Prefix=folder.prefix + prefix, MaxKeys=limit, **more
+            )
+        files = [
+            (item["Key"].removeprefix(folder.prefix), int(item["Size"]))
+            for item in answer.get("Contents", ())
+            if not item["Key"].endswith("/")  # some programs mark a folder with such an empty object
+        ]
+        return files, answer["NextContinuationToken"] if answer.get("IsTruncated") else None
+
+    def read(self, file: S3Path, size_bytes: int | None) -> bytes:
+        """Return the first `size_bytes` of a file. Return all of it if it is shorter, or if `size_bytes` is None."""
+        if size_bytes == 0:
+            return b""
         with _errors_naming(file):
-            return bytes(self._files.cat_file(str(file), start=0, end=size_bytes)) if size_bytes else b""
+            # Always request a range. Otherwise s3fs first asks for the size, and that error does not
+            # distinguish a missing key from a missing bucket.
+            return bytes(self._files.cat_file(str(file), start=0, end=size_bytes))
 
     def write(self, file: S3Path, data: bytes, media_type: str | None = None) -> bool:
         """Create or replace a file. Readers never see a part of it. Return whether the bucket keeps old versions."""
@@ -169,7 +192,8 @@ def _errors_naming(path: S3Path) -> Iterator[None]:
     try:
         yield
     except FileNotFoundError as error:
-        raise FileNotFoundError(errno.ENOENT, "No such bucket or object", str(path)) from error
+        kind = NoSuchKeyError if _error_code(error) == "NoSuchKey" else FileNotFoundError
+        raise kind(errno.ENOENT, "No such bucket or object", str(path)) from error
     except PermissionError as error:
         raise PermissionError(
             None, f"S3 refused the request ({error}); check the credentials", str(path)
@@ -179,3 +203,13 @@ def _errors_naming(path: S3Path) -> Iterator[None]:
     except Exception as error:  # s3fs, botocore and aiohttp each have their own exception types
         reason = f"The request to S3 failed ({error}); check the AWS_* variables, and run the command again"
         raise ConnectionError(None, reason, str(path)) from error
+
+
+def _error_code(error: Exception) -> str | None:
+    """Return the S3 error code behind an s3fs exception, or None.
+
+    The exception's type is not enough: it is FileNotFoundError for a missing bucket as well as a missing
+    file.
+    """
+    response = getattr(error.__cause__, "response", None)
+    return response.get("Error", {}).get("Code") if isinstance(response, dict) else None
