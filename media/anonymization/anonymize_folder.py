@@ -21,6 +21,7 @@ from ..errors import ConfigError, ExplainedError, OutOfMemoryError
 from ..files.image_finder import FoundImage, LeftOut, open_images
 from ..files.s3_folders import S3Path, location_of
 from ..pixels.limits import ImageRejected
+from ..workers.worker_pool import WorkerDiedError
 from .alignment import Box
 from .anonymization_json import SHEET_FILE
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
@@ -28,7 +29,6 @@ from .conversion.output_options import OutputOptions, without_suffix
 from .face_covers import Cover
 from .output_listings import RecordedFolder
 from .painter import shipped_painter
-from .parallel.local_workers import WorkerDiedError
 from .parallel.s3_results import S3Results
 from .parallel.scheduling import Drawn, Workers, draw_all
 from .replacement import CoveredFace
@@ -265,7 +265,7 @@ class FolderRun:
             error.__cause__ = error.__context__ = None  # their tracebacks would keep the photograph in memory
             return RefusedFile(source=image.name, error=error.with_traceback(None))
         except (MemoryError, WorkerDiedError) as error:
-            return RefusedFile(source=image.name, error=_memory_error(error))
+            return RefusedFile(source=image.name, error=_explained(error))
 
     def job(self, image: FoundImage) -> PhotographJob:
         """Gather the inputs for anonymising one photograph: its bytes, any earlier output, and any manual corrections.
@@ -353,7 +353,13 @@ class FolderRun:
                 yield RefusedFile(source=name, error=error)
 
 
-def _memory_error(cause: MemoryError | WorkerDiedError) -> ExplainedError:
+def _explained(cause: MemoryError | WorkerDiedError) -> ExplainedError:
+    """Return the error to report for an image on which the memory ran out or the worker process ended."""
+    if isinstance(cause, WorkerDiedError) and cause.crash_signal:
+        return OutOfMemoryError(  # native code also crashes when it cannot allocate memory
+            f"the worker process crashed on this image ({cause.crash_signal})",
+            hint="run the command again as `facechain --debug ...` to see its message",
+        )
     died = "the worker process ended on this image, probably for lack of memory"
     return OutOfMemoryError(
         "there is not enough memory for this image" if isinstance(cause, MemoryError) else died,

@@ -6,12 +6,15 @@ A worker is a new interpreter, and not a fork. It inherits no lock, thread or ra
 
 from __future__ import annotations
 
+import logging
 import os
 import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+
+_log = logging.getLogger(__name__)
 
 
 def worker_program(module: str) -> str:
@@ -32,12 +35,15 @@ def can_start() -> bool:
 
 
 def start_worker(program: str, variables: Mapping[str, str] | None = None) -> subprocess.Popen[bytes]:
-    """Run code from `worker_program` in a new process, with added environment variables. Raise OSError on failure."""
+    """Run code from `worker_program` in a new process, with added environment variables. Raise OSError on failure.
+
+    If debug messages are logged, the worker shares this process's stderr, and writes its stack there if it crashes.
+    """
     return subprocess.Popen(
-        [sys.executable, "-S", "-P", "-c", program, *map(str, sys.path)],
+        [sys.executable, "-S", "-P", "-X", "faulthandler", "-c", program, *map(str, sys.path)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
+        stderr=None if _log.isEnabledFor(logging.DEBUG) else subprocess.DEVNULL,
         env={**os.environ, **(variables or {})},
     )
 

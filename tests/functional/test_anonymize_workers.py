@@ -1,6 +1,7 @@
 """Anonymising in worker processes: on this machine, and on Ray."""
 
 import json
+import logging
 import os
 import pickle
 import subprocess
@@ -50,6 +51,16 @@ def test_an_image_that_exhausts_the_memory_or_kills_its_worker_fails_alone(tmp_p
     ]
     assert results(tmp_path / "out").keys() == {"00.png", "02.png", "04.png"}
     assert not any(map(ProcessId.of, detector.processes()))
+
+
+@pytest.mark.parametrize("level", [logging.WARNING, logging.DEBUG])
+def test_a_crash_names_its_signal_and_debugging_shows_the_workers_message(tmp_path, capfd, caplog, level):
+    caplog.set_level(level, "facechain.media.workers")
+    source, detector = crops(tmp_path / "in", [failing.CRASHES]), FailingDetector(tmp_path / "processes")
+    (failed,) = anonymize_files(source, tmp_path / "out", detector, workers=1).failed
+    assert "crashed on this image (SIGABRT)" in str(failed.error)
+    printed = capfd.readouterr().err
+    assert ["last words" in printed, "failing_detector.py" in printed] == 2 * [level == logging.DEBUG]
 
 
 def test_a_detector_of_the_caller_runs_in_its_process_where_a_lack_of_memory_fails_one_image(tmp_path):

@@ -1,6 +1,7 @@
-"""A face detector for worker processes, which runs out of memory, dies or hangs on images of certain widths."""
+"""A face detector for worker processes, which runs out of memory, dies, crashes or hangs on images of certain widths."""
 
 import os
+import resource
 import signal
 import threading
 from pathlib import Path
@@ -10,7 +11,7 @@ import numpy as np
 
 from facechain.media.anonymization import ALIGNED
 
-EXHAUSTS_NUMPY, EXHAUSTS_OPENCV, DIES, DIES_ONCE, HANGS = range(71, 76)
+EXHAUSTS_NUMPY, EXHAUSTS_OPENCV, DIES, DIES_ONCE, HANGS, CRASHES = range(71, 77)
 
 
 class FailingDetector:
@@ -32,6 +33,10 @@ class FailingDetector:
         elif width == DIES or (width == DIES_ONCE and not died.exists()):
             died.touch()
             os.kill(os.getpid(), signal.SIGKILL)  # what the kernel does when the memory is full
+        elif width == CRASHES:
+            resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+            os.write(2, b"the detector's last words\n")
+            os.abort()
         elif width == HANGS:
             self.folder.with_name("hangs").touch()
             threading.Event().wait(120)

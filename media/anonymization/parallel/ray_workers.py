@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Any, Final
 
-from .local_workers import WorkerDiedError
-from .worker import PhotographWorker, WorkerStartError
+from ...workers.worker_pool import WorkerDiedError, WorkerStartError
+from .worker import PhotographWorker
 
 POLL_SECONDS: Final = 1
 """How often a thread that waits for a Ray task checks whether the run was stopped."""

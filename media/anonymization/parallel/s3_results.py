@@ -96,7 +96,7 @@ class S3Results(RecordedFolder):
         super().update(image, None, entry)
 
     def flush(self) -> None:
-        """Upload the listings and then the images that were added since the last upload, if there are any."""
+        """Upload the new images, if there are any. anonymization.json and the contact sheet are uploaded first."""
         if self._waiting:
             self._upload_all()
 

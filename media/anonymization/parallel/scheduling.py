@@ -24,11 +24,11 @@ from ...system.resources import usable_cores, usable_memory_bytes
 from ...workers.memory_budget import MemoryBudget
 from ...workers.python_process import can_start
 from ...workers.ray_cluster import cluster_cores, connected
+from ...workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
 from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, draw_photograph
 from ..detection import FaceSearch
-from .local_workers import LocalWorkers, WorkerDiedError
 from .ray_workers import RayWorkers
-from .worker import WorkerStartError, raising_memory_error, read_answer
+from .worker import local_workers, raising_memory_error, read_answer
 
 WORKER_BYTES: Final = 250 * 2**20
 """The memory that a worker process needs for its models and a small photograph."""
@@ -80,7 +80,7 @@ def draw_all(
         return
     models = _pickled(anonymizer)
     with ExitStack() as stack:
-        pool: LocalWorkers | RayWorkers
+        pool: WorkerPool | RayWorkers
         if workers.engine == "ray":
             stack.enter_context(
                 connected(workers=workers.count or usable_cores(), address=workers.ray_address)
@@ -90,7 +90,7 @@ def draw_all(
             budget = int(MEMORY_SHARE * usable_memory_bytes())
             fitting = budget // (WORKER_BYTES + 2 * len(models))
             count = max(1, min(workers.count or min(usable_cores(), fitting), len(images)))
-            pool = LocalWorkers(models, threads=1 if workers.count else max(1, usable_cores() // count))
+            pool = local_workers(models, threads=1 if workers.count else max(1, usable_cores() // count))
         threads = ThreadPoolExecutor(count, thread_name_prefix="anonymize")
         stack.callback(threads.shutdown, cancel_futures=True)
         stack.callback(pool.close)
@@ -137,7 +137,7 @@ def _draw_here(image: FoundImage, make_job: MakeJob, anonymizer: Anonymizer) -> 
 
 
 def _draw_in_worker(
-    make_job: MakeJob, pool: LocalWorkers | RayWorkers, memory: MemoryBudget, image: FoundImage
+    make_job: MakeJob, pool: WorkerPool | RayWorkers, memory: MemoryBudget, image: FoundImage
 ) -> Drawn:
     """Read a photograph, and have a worker anonymise it.
 

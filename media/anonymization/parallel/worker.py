@@ -7,28 +7,21 @@ from __future__ import annotations
 
 import os
 import pickle
-import queue
-import struct
-import sys
-import threading
 import traceback
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from typing import IO, Final
+from contextlib import contextmanager
+from typing import Final
 
 import cv2
 
 from ....consensus.base.exit_codes import ReportedError
 from ...system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
+from ...workers.python_process import worker_program
+from ...workers.worker_pool import WorkerPool, WorkerStartError, serve
 from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, draw_photograph
 from ..onnx_network import OnnxNetwork
 
-LENGTH: Final = struct.Struct(">Q")
-"""The length prefix of each message on the pipes to and from a worker process."""
-
-
-class WorkerStartError(Exception):
-    """A worker process cannot load the models, so no photograph can be anonymised in it."""
+PROGRAM: Final = worker_program(__name__)
 
 
 class PhotographWorker:
@@ -88,38 +81,14 @@ def raising_memory_error() -> Iterator[None]:
         raise
 
 
-def send(pipe: IO[bytes], message: bytes) -> None:
-    """Write one message, with its length, to the pipe between a worker process and its parent."""
-    pipe.write(LENGTH.pack(len(message)))
-    pipe.write(message)
-    pipe.flush()
-
-
-def receive(pipe: IO[bytes]) -> bytes:
-    """Read a message that `send` wrote. Raise EOFError if the other process has ended."""
-    prefix = pipe.read(LENGTH.size)
-    if len(prefix) == LENGTH.size:
-        (length,) = LENGTH.unpack(prefix)
-        if len(message := pipe.read(length)) == length:
-            return message
-    raise EOFError
+def local_workers(models: bytes, *, threads: int) -> WorkerPool:
+    """Return a pool of workers on this machine. `models` is a pickled `Anonymizer`, and each may use `threads` cores."""
+    variables = {"OPENCV_FOR_THREADS_NUM": str(threads), "OPENBLAS_NUM_THREADS": "1"}
+    return WorkerPool(PROGRAM, setup=models, variables=variables)
 
 
 def main(descriptor: int) -> None:
     """Run a worker process: read the models and then jobs from standard input, and write answers to `descriptor`."""
     prefer_for_oom_kill()
-    requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-    threading.Thread(target=_listen, args=(requests,), daemon=True).start()
-    worker = PhotographWorker(requests.get(), threads=int(os.environ["OPENCV_FOR_THREADS_NUM"]))
-    with open(descriptor, "wb") as answers:
-        send(answers, b"")  # shows that the worker has started
-        while True:
-            send(answers, worker.answer(requests.get()))
-
-
-def _listen(requests: queue.SimpleQueue[bytes]) -> None:
-    """Queue the parent's messages. End this process as soon as the parent has ended, even within a photograph."""
-    with suppress(EOFError, MemoryError, OSError):
-        while True:
-            requests.put(receive(sys.stdin.buffer))
-    os._exit(0)
+    threads = int(os.environ["OPENCV_FOR_THREADS_NUM"])
+    serve(descriptor, lambda models: PhotographWorker(models, threads=threads).answer)
