@@ -78,7 +78,7 @@ def crop(
         report = crop_photographs(
             photos, out, finder, options, folders_are_people=folders_are_people, on_progress=progress
         )
-    for line in report.census.lines():
+    for line in report.statistics.lines():
         say(f"{photos}: {line}")
     _print(report, as_json=as_json)
     raise_failures((item.source, item.error) for item in report.failed)

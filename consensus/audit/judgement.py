@@ -223,9 +223,10 @@ def judge_copy(
         search: the node on which the unregistered image was not found.
         gaps: reasons why that node may have missed a registration.
         is_confirmed: a pixel comparison shows that the image is a copy. Otherwise the two only look similar.
-        may_be_copy: False if a pixel comparison found differences and nothing else suggests a copy. If the
-            registered image was withdrawn, that is then mentioned, but is not this image's result.
-        is_similar: False if only a watermark leads to the registered image.
+        may_be_copy: whether the image may be a copy of the registered one. Pass False if their pixels differ
+            and nothing else suggests a copy. A withdrawal of the registered image is then only mentioned, and
+            the unregistered image is not reported as withdrawn.
+        is_similar: False if the registered image was found by a watermark alone.
         may_be_source: the registered image is only partly AI-generated, and may have been made from this one.
         is_part: only a part of the image matches, and the rest shows something else.
     """

@@ -210,7 +210,7 @@ class _Job:
         """
         options = self.options
         self.on_progress("cluster", 0, 1)
-        clusters = _in_thread(partial(_cluster, selection.images, options))
+        clusters = _in_thread(partial(_cluster, selection.images, options), name="cluster")
         is_final = options.clustering.small is SmallClusters.MERGE
         encoded = self._write_images(folder, engine, selection) if is_final else None
         clustering = clusters.result()
@@ -303,7 +303,7 @@ def _cluster(images: Pixels | ImageSpool, options: ProduceOptions) -> Clustering
     return cluster_features(rows, features, options=options.clustering, seed=options.seed)
 
 
-def _in_thread(work: Callable[[], ResultT]) -> Future[ResultT]:
+def _in_thread(work: Callable[[], ResultT], *, name: str) -> Future[ResultT]:
     """Run `work` in a daemon thread. Unlike with an executor, Ctrl-C does not wait for it to finish."""
     future: Future[ResultT] = Future()
 
@@ -313,5 +313,5 @@ def _in_thread(work: Callable[[], ResultT]) -> Future[ResultT]:
         except BaseException as error:  # noqa: BLE001 - Future.result() re-raises it
             future.set_exception(error)
 
-    Thread(target=run, name="beside", daemon=True).start()
+    Thread(target=run, name=name, daemon=True).start()
     return future

@@ -56,7 +56,7 @@ class CropReport:
     """Number of detected faces that were not saved, for each reason, such as "blurred" (see `DropReason`)."""
     failed: tuple[RefusedFile, ...]
     warnings: tuple[str, ...]
-    census: IngestStatistics
+    statistics: IngestStatistics
     contact_sheet: Path
 
 
@@ -111,7 +111,7 @@ def crop_photographs(
         dropped=Counter(reason for entry in entries for reason in entry.dropped),
         failed=tuple(failed),
         warnings=tuple(_warnings(folder, listed, people, cropper.made_again)),
-        census=listed.census,
+        statistics=listed.census,
         contact_sheet=out / SHEET_FILE,
     )
 
@@ -239,10 +239,10 @@ def _photographs_to_take(photos: Path, out: Path, cropper: _Cropper) -> Iterator
         yield from (file for file in _files(photos, out, IngestStatistics()) if file.path in outdated)
 
 
-def _files(photos: Path, out: Path, census: IngestStatistics) -> Iterator[File]:
+def _files(photos: Path, out: Path, statistics: IngestStatistics) -> Iterator[File]:
     """Yield the files of `photos`, without those of the output folder, which may be inside it."""
     root, skipped = photos.resolve(), out.resolve()
-    return (file for file in list_files(photos, census) if not (root / file.name).is_relative_to(skipped))
+    return (file for file in list_files(photos, statistics) if not (root / file.name).is_relative_to(skipped))
 
 
 def _is_image(file: File) -> bool:
@@ -251,32 +251,33 @@ def _is_image(file: File) -> bool:
 
 def _list_photographs(photos: Path, out: Path, *, folders_are_people: bool) -> FaceSet:
     """List the photographs' paths and the person in each, without decoding them. The result's images are empty."""
-    census, paths = IngestStatistics(), []
-    resolver = IdentityResolver(census)
-    for file in _files(photos, out, census):
+    statistics, paths = IngestStatistics(), []
+    resolver = IdentityResolver(statistics)
+    for file in _files(photos, out, statistics):
         if _is_image(file):
             paths.append(file.path)
         elif not resolver.take(file):
-            census.leave_file(file.path)
+            statistics.leave_file(file.path)
     if not paths:
         raise DatasetError(
-            f"no photographs in {photos}" + (f", left out: {census.reasons()}" if census.left_out else "")
+            f"no photographs in {photos}"
+            + (f", left out: {statistics.reasons()}" if statistics.left_out else "")
         )
-    census.pictures = len(paths)
-    about_tables = list(census.remarks)
+    statistics.pictures = len(paths)
+    table_remarks = list(statistics.remarks)
     listed = FaceSet(
         images=np.empty((len(paths), 0, 0, 3), np.uint8),
         names=tuple(paths),
         identities=resolver.name(paths),
         digest="",
         source=photos.resolve().name,
-        census=census,
+        census=statistics,
         people_source=resolver.source,
     )
     if folders_are_people and listed.people_source is PeopleSource.GUESS:
         listed = listed.named_by(PeopleRule.TABLES_OR_FOLDERS)
         check_folders_are_people(listed)
-    listed.census.remarks = about_tables  # the report counts people among the crops instead
+    listed.census.remarks = table_remarks  # the report counts people among the crops instead
     return listed
 
 

@@ -14,9 +14,10 @@ NOMINATED_MAX: Final = 32
 """How many of the nearest, and of the oldest, registrations to request from a perceptual hash search."""
 
 COMPARED_MAX: Final = 8
-"""How many of the nearest, and of the oldest, candidate images are compared pixel by pixel.
+"""Limits the pixel comparisons to this many candidates with the closest hashes, and this many oldest ones.
 
-If one of them shows the same image, older candidates are compared too, up to `NOMINATED_MAX`.
+Once a candidate shows the same image, the older ones that were skipped are compared too, because the earliest
+registration wins. At most `NOMINATED_MAX - COMPARED_MAX` are added in this way.
 """
 
 CHANGED_SHARE_TIE: Final = 1.25

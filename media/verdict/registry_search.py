@@ -69,7 +69,7 @@ class Candidate:
     change: str = ""
     """The edit that had to be undone for the perceptual hashes to match, such as `mirrored`."""
     height: int = 0
-    """The height of the block that registered this image; 0 if only the watermark leads to it."""
+    """The height of the block that registered this image; 0 if it was found by its watermark and not by a hash."""
     recomputed: bool = False
     """True if the client verified `distance` by hashing the registered file itself. False if it relies on the node."""
     has_watermark: bool = False

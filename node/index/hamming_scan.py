@@ -67,19 +67,23 @@ def find_near(
     order = match_order(oldest=oldest)
     best: list[HashMatch] = []
     scanned, is_complete = 0, True
-    held: list[tuple[Place, bytes]] = []
+    batches: list[tuple[Place, bytes]] = []
     waiting = 0
     for place, column in columns:
         if scanned_max is not None and scanned + waiting >= scanned_max:
             is_complete = False
             break
-        held.append((place, column))
+        batches.append((place, column))
         waiting += len(column) // HASH_BYTES
         if waiting >= HASHES_AT_ONCE:
-            best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit, oldest=oldest)], key=order)
-            scanned, waiting, held = scanned + waiting, 0, []
-    if held:
-        best = heapq.nsmallest(limit, [*best, *_near(held, wanted, limit, oldest=oldest)], key=order)
+            best = heapq.nsmallest(
+                limit, [*best, *_best_matches(batches, wanted, limit, oldest=oldest)], key=order
+            )
+            scanned, waiting, batches = scanned + waiting, 0, []
+    if batches:
+        best = heapq.nsmallest(
+            limit, [*best, *_best_matches(batches, wanted, limit, oldest=oldest)], key=order
+        )
     return best, scanned + waiting, is_complete
 
 
@@ -103,20 +107,21 @@ def scan(
     return best
 
 
-def _near(
-    held: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int, *, oldest: bool
+def _best_matches(
+    batches: Sequence[tuple[Place, bytes]], wanted: Sequence[HashQuery], limit: int, *, oldest: bool
 ) -> Iterator[HashMatch]:
-    """Yield the `limit` images whose perceptual hashes are nearest to the `wanted` ones, or the `oldest` matches.
+    """Yield at most `limit` images whose perceptual hashes match one of the queries `wanted`.
 
-    `held` has the batches to search, each as (position on the chain, concatenated perceptual hashes).
+    The closest matches are chosen, or the earliest registered ones if `oldest` is true. Each of the `batches` to
+    search is (position on the chain, concatenated perceptual hashes).
     """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
-    hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
-    ends = list(accumulate(len(column) // HASH_BYTES for _, column in held))
+    hashes = np.frombuffer(b"".join(column for _, column in batches), dtype=np.uint64).reshape(-1, _WORDS)
+    ends = list(accumulate(len(column) // HASH_BYTES for _, column in batches))
     for distance, row, number in scan(hashes, wanted, limit, oldest=oldest):
         column = bisect_right(ends, row)
-        place, record = held[column][0], row - (ends[column - 1] if column else 0)
+        place, record = batches[column][0], row - (ends[column - 1] if column else 0)
         yield HashMatch(distance, RecordPlace(place.height, place.index, record), number)
 
 

@@ -115,19 +115,19 @@ def judge_role(
     from ....consensus.base.errors import ConsensusError
 
     anchor = file.proof.anchor
-    asked = anchor.height if height is None else height
+    checked_height = anchor.height if height is None else height
     client = headers if headers is None or isinstance(headers, LightClient) else headers.client
     if must_vouch and client is not None and client.at(anchor.height) is None:
         client = None
     try:
         verdict = verify_role_file(file, network_id=trusted, headers=client)
-        held = file.proof.held_at(asked)
+        held = file.proof.held_at(checked_height)
     except ConsensusError as error:
         raise CheckFailedError(f"role proof: {error.message}") from error
     return JudgedRole(
         file=file,
         verdict=verdict,
-        height=asked,
+        height=checked_height,
         held=held,
         network_trusted=trusted is not None,
         vouched=client is not None or not must_vouch,
@@ -153,7 +153,7 @@ def verify_role_proof(
                 f"{path} is not a role proof",
                 advice="to verify an image, give both the image and its proof file",
             )
-        kept = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
+        saved_headers = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
     except DecodeError as error:
         raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
-    return judge_role(file, height=height, trusted=trusted, headers=chain or kept, must_vouch=True)
+    return judge_role(file, height=height, trusted=trusted, headers=chain or saved_headers, must_vouch=True)

@@ -28,13 +28,13 @@ PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 class HttpResponse:
     """An HTTP response: its status and headers, and its body as a stream."""
 
-    def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
+    def __init__(self, connection: _HttpConnection, response: h11.Response) -> None:
         """Wrap a received status line and headers. Header names are stored in title case, as in `Retry-After`."""
         self.status: int = response.status_code
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
         }
-        self._connection = line
+        self._connection = connection
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the response's body in pieces. Raise OSError or `h11.ProtocolError` if the body is cut off."""
@@ -79,28 +79,28 @@ class HttpTransport:
         if body is not None or method != "GET":
             sent["Content-Length"] = str(len(body or b""))
         request = h11.Request(method=method, target=target, headers=list(sent.items()))
-        line, response = await self._send(request, body or b"")
+        connection, response = await self._send(request, body or b"")
         try:
-            yield HttpResponse(line, response)
+            yield HttpResponse(connection, response)
         finally:
-            if line.is_reusable():
-                self._idle.append(line)
+            if connection.is_reusable():
+                self._idle.append(connection)
             else:
-                line.close()
+                connection.close()
 
     async def _send(self, request: h11.Request, body: bytes) -> tuple[_HttpConnection, h11.Response]:
         while self._idle:
-            line = self._idle.pop()
-            if line.is_closed():
-                line.close()
+            connection = self._idle.pop()
+            if connection.is_closed():
+                connection.close()
                 continue
             try:
-                return line, await line.ask(request, body)
+                return connection, await connection.ask(request, body)
             except ConnectionError:
                 if request.method not in REPEATABLE:
                     raise
-        line = await self._connect()
-        return line, await line.ask(request, body)
+        connection = await self._connect()
+        return connection, await connection.ask(request, body)
 
     async def _connect(self) -> _HttpConnection:
         async with asyncio.timeout(self._connect_seconds):

@@ -79,7 +79,7 @@ def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
     yield from _organisation(batch)
 
 
-def _share(number: int, batch: ComplianceFacts, what: str) -> tuple[MeasureState, str]:
+def _rate_share(number: int, batch: ComplianceFacts, what: str) -> tuple[MeasureState, str]:
     """Rate a requirement as met, partly met or not met, given that `number` of the sampled images meet it.
 
     Return the rating and a sentence for the report. `what` completes that sentence: "N of M images examined
@@ -111,38 +111,38 @@ def _address_trial(batch: ComplianceFacts) -> str:
 
 
 def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
-    story, images = batch.story, batch.images
+    provenance, images = batch.story, batch.images
     marked = [item for item in images if item.is_marked]
     is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
     time = "" if not marked else ", with a time stamp" if is_stamped else ", dated by the registration"
-    state, by = _share(len(marked), batch, f"have a valid C2PA manifest{time}")
+    state, explanation = _rate_share(len(marked), batch, f"have a valid C2PA manifest{time}")
     yield Measure(
         number="1.1.1",
         name="signed, time-stamped metadata",
         state=state,
-        by=by,
+        by=explanation,
         command="facechain read IMAGE",
         trial=_certificate_trial(batch, state),
     )
-    state, by = _share(
+    state, explanation = _rate_share(
         sum(item.has_watermark for item in images), batch, "have the watermark of their registration"
     )
-    side = min(story.header.width, story.header.height)
+    side = min(provenance.header.width, provenance.header.height)
     if state is MeasureState.NOT_DONE and 0 < side < LEAST_SIDE:
-        by = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
-    yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=by, command=DETECT)
-    audit = f"facechain audit {story.record.pixel_hash.hex()}"
+        explanation = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
+    yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=explanation, command=DETECT)
+    audit = f"facechain audit {provenance.record.pixel_hash.hex()}"
     yield Measure(
         number="1.1.3",
         name="fingerprint or log",
         state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
         by=batch.against
-        or f"Registered in block {story.height} by {story.author_name or story.author.hex()}.",
+        or f"Registered in block {provenance.height} by {provenance.author_name or provenance.author.hex()}.",
         command=audit,
         is_optional=True,
     )
     yield _earlier_marks(batch)
-    stages = ", ".join(dict.fromkeys(fact.stage.stage_type.label for fact in story.stages))
+    stages = ", ".join(dict.fromkeys(fact.stage.stage_type.label for fact in provenance.stages))
     yield Measure(
         number="1.3",
         name="richer provenance",
@@ -157,17 +157,21 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
 def _earlier_marks(batch: ComplianceFacts) -> Measure:
     images = batch.images
     lost = sum(item.has_lost_marks for item in images)
-    state, by = _share(len(images) - lost, batch, "have no earlier manifest missing or changed")
+    state, explanation = _rate_share(len(images) - lost, batch, "have no earlier manifest missing or changed")
     if images:
-        by += f" Images with an earlier manifest: {sum(item.has_earlier_marks for item in images)}. "
+        explanation += f" Images with an earlier manifest: {sum(item.has_earlier_marks for item in images)}. "
         compared = sum(item.has_original for item in images)
-        by += (
+        explanation += (
             f"Compared with their originals: {compared}."
             if compared
             else "To find manifests that were removed before marking, give --originals."
         )
     return Measure(
-        number="1.2", name="earlier marks are kept", state=state, by=by, command="facechain read IMAGE --json"
+        number="1.2",
+        name="earlier marks are kept",
+        state=state,
+        by=explanation,
+        command="facechain read IMAGE --json",
     )
 
 
@@ -192,30 +196,40 @@ def _detection(batch: ComplianceFacts) -> Iterator[Measure]:
         by="Images that are neither marked nor registered are not detected.",
         is_optional=True,
     )
-    by = "Each result names the signals that were found, and their confidence."
+    explanation = "Each result names the signals that were found, and their confidence."
     yield Measure(
-        number="2.3", name="results that people understand", state=MeasureState.DONE, by=by, command=DETECT
+        number="2.3",
+        name="results that people understand",
+        state=MeasureState.DONE,
+        by=explanation,
+        command=DETECT,
     )
     yield Measure(number="2.4", name="literacy", state=MeasureState.YOURS, by="", is_optional=True)
 
 
 def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
     trusted = sum(bool(item.manifest and item.manifest["state"] == "trusted") for item in batch.images)
-    state, by = _share(trusted, batch, "have a signer on the trust list (--trust)")
+    state, explanation = _rate_share(trusted, batch, "have a signer on the trust list (--trust)")
     yield Measure(
         number="3.1",
         name="effective",
         state=state,
-        by=by,
+        by=explanation,
         command="facechain read IMAGE --trust ROOTS",
         trial=_certificate_trial(batch, state),
     )
-    by = "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
-    yield Measure(number="3.2", name="reliable", state=MeasureState.DONE, by=by, command="make check-marks")
+    explanation = (
+        "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
+    )
+    yield Measure(
+        number="3.2", name="reliable", state=MeasureState.DONE, by=explanation, command="make check-marks"
+    )
     target = "manifest" if batch.is_published else "registration"
     recovered = sum(item.is_recovered for item in batch.images)
-    state, by = _share(recovered, batch, f"lead back to their {target} from a JPEG copy without metadata")
-    yield Measure(number="3.3", name="robust", state=state, by=by, command="facechain detect COPY")
+    state, explanation = _rate_share(
+        recovered, batch, f"lead back to their {target} from a JPEG copy without metadata"
+    )
+    yield Measure(number="3.3", name="robust", state=state, by=explanation, command="facechain detect COPY")
     yield Measure(
         number="3.4",
         name="interoperable",
@@ -227,21 +241,21 @@ def _quality(batch: ComplianceFacts) -> Iterator[Measure]:
 
 
 def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
-    story = batch.story
-    has_stages = bool(story.stages)
+    provenance = batch.story
+    has_stages = bool(provenance.stages)
     yield Measure(
         number="4.1",
         name="a documented process",
         state=MeasureState.DONE if has_stages else MeasureState.YOURS,
         by="The batch has signed stages." if has_stages else "The batch names no stages.",
-        command=f"facechain audit {story.record.pixel_hash.hex()}",
+        command=f"facechain audit {provenance.record.pixel_hash.hex()}",
     )
     yield Measure(
         number="4.2",
         name="tests and monitoring",
         state=MeasureState.YOURS,
         by="Run this command for each batch, and check its exit code.",
-        command=f"facechain compliance {story.batch.hex()}",
+        command=f"facechain compliance {provenance.batch.hex()}",
     )
     yield Measure(number="4.3", name="training of staff", state=MeasureState.YOURS, by="")
     yield Measure(
@@ -249,5 +263,5 @@ def _organisation(batch: ComplianceFacts) -> Iterator[Measure]:
         name="cooperation with authorities",
         state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
         by=batch.against or "An authority can check a proof file without your help.",
-        command=f"facechain audit {story.record.pixel_hash.hex()} --proof FILE",
+        command=f"facechain audit {provenance.record.pixel_hash.hex()} --proof FILE",
     )

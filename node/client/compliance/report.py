@@ -106,11 +106,11 @@ async def check_compliance(
     if originals is not None and images is None:
         raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
     payload, header = await _open_batch(client, batch)
-    story, against = await _verify(client, batch, payload, trusted, keeper)
+    provenance, registration_problem = await _verify(client, batch, payload, trusted, keeper)
     count = len(payload.records)
     size = min(sample, count)
     chosen = [payload.records[number * count // size] for number in range(size)]
-    details = () if story.model is None else story.model.stage.details
+    details = () if provenance.model is None else provenance.model.stage.details
     is_published = Publication.of(public=header.public, model_details=details) is Publication.PUBLISHED
     reader = trustmarks or TrustMarkReader(None)
     tracer = CopyTracer(
@@ -132,8 +132,8 @@ async def check_compliance(
         tracer=None if is_published else tracer,
     )
     facts = ComplianceFacts(
-        story=story,
-        against=against,
+        story=provenance,
+        against=registration_problem,
         images=[item async for item in found],
         api=client.api,
         is_published=is_published,
