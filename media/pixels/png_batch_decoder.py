@@ -5,6 +5,9 @@ images of one size. Only "plain" PNGs are handled: intact, 8-bit RGB, not interl
 metadata. Anything else is left to `pixel_hashing.decode_image`, which alone decides what can be registered, and
 which gives the same pixels for plain files.
 Source: Portable Network Graphics (PNG) Specification, third edition, sections 9 and 11.2.
+
+Tests compare the two decoders, because a node checks only file hashes and would not notice a wrong pixel
+hash.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The package would download a model that is missing or has the wrong checksum. This module checks the models
 itself and disables that, because facechain downloads nothing unless the user asks for it.
 Source: the package `trustmark` 0.9.2.
+
+TrustMark is not the default, because every node that reads it needs PyTorch and the models. Its advantage is
+that other tools can read it.
 """
 
 from __future__ import annotations
