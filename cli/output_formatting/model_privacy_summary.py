@@ -46,6 +46,8 @@ def privacy_line(stage: Stage) -> str:
             if succeed
             else f"none of {len(attacks)} attacks succeeds"
         )
+        if any(attack.startswith("discriminator") for attack in succeed):
+            parts.append("the discriminator is in the training state, not in the generator file")
     if UNNAMED in facts:
         parts.append(facts[UNNAMED])
         shown += 1

@@ -29,7 +29,7 @@ GUARANTEE = {"dp_epsilon": "9.87", "dp_delta": "1e-05", "dp_unit": "identity"}
         (
             "no differential privacy",
             ATTACKS,
-            "no differential privacy; attacks that succeed: discriminator by person (AUC 0.6168); --json shows 3 more details",
+            "no differential privacy; attacks that succeed: discriminator by person (AUC 0.6168); the discriminator is in the training state, not in the generator file; --json shows 3 more details",
         ),
         (
             "differential privacy, ε = 9.87",
