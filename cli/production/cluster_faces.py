@@ -57,8 +57,8 @@ def cluster(
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
-    The command clusters by the pixels or by the face. It writes the model, a table of
-    labels, charts, and the face nearest to each centroid, and prints how well the clusters are separated.
+    The command clusters by the pixels or by the face. It writes the model, a table of labels, charts, and the
+    face nearest to each centroid, and prints how well the clusters are separated.
     """
     from ...gan.clusters.files import write_clustering, write_umap
     from ...gan.clusters.stage_record import clustering_record

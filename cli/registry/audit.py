@@ -108,8 +108,8 @@ def audit(
     paths are read from standard input. If there are several images, each gets one line.
 
     The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
-    anchor is the network's genesis file. A registration
-    proves which key registered these pixels, and when. That the image is synthetic is its author's claim.
+    anchor is the network's genesis file. A registration proves which key registered these pixels, and when.
+    That the image is synthetic is its author's claim.
 
     Exit codes: 0 verified, 1 not found, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
     withdrawn or disputed, 8 inconclusive (you have no trust anchor, or the node may not know all

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 def headers() -> None:
     """Download block headers to verify proofs offline.
 
-    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. They must come from a node that you trust.
+    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. Each
+    header is checked, starting from the network's genesis, so you need not trust the node that sends them.
     """
 
 

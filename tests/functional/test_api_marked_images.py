@@ -276,7 +276,7 @@ async def test_a_node_without_a_certificate_says_so_and_marks_once_it_has_one(tm
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, "c2pa", None)
             status, _, message = await refusal(served, token, "model=a&watermark=false")
-        assert (status, "install the extra 'c2pa' (see" in message) == (501, True)
+        assert (status, "must install the extra 'c2pa'" in message) == (501, True)
         (tmp_path / "certificate/key.pem").chmod(0o644)
         status, _, message = await refusal(served, token, "model=a&watermark=false")
         assert (status, str(tmp_path) in message) == (501, False)
