@@ -187,7 +187,7 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 def restore(*, backup: Path, replace: bool, allow_damaged: bool, data_dir: DataDir, as_json: bool) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
-    Missing image files are added, and images that were hidden at the time of the backup are hidden again.
+    Missing and damaged image files are restored, and images that were hidden in the backup are hidden again.
     Settings, tokens, the outbox and the record of your checkpoint votes are restored only if the data
     directory has none, since the present ones are newer.
 

@@ -32,6 +32,7 @@ from .non_store_files import (
     CONTENTS_NAME,
     OF_THE_VOLUME,
     Copied,
+    check_links,
     files_left_out,
     image_store_of,
     save_files,
@@ -69,12 +70,14 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 
     `out` must be new or empty, or contain only an unfinished backup, which is replaced.
 
-    Raises MaintenanceRefused (no store, `out` is not empty, no room), StoreError or StoreDamage.
+    Raises MaintenanceRefused (no store, a missing image folder, `out` is not empty, no room), StoreError or
+    StoreDamage.
     """
     size = require_store(layout.store).stat().st_size
     marker = read_marker(layout.store)
     if marker is not None and marker.state is not BackupState.IN_USE:
         inspect_backup(layout.root).require_whole()  # else a backup of this backup would hide its damage
+    broken_links = check_links(layout.root)
     # `reading` switches back to the user with whose rights the data directory is read.
     needed, reading = size + size_of_files(layout.root), current_access()
     with access_to(out)():
@@ -89,11 +92,15 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
                 write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED))
                 require_disk_space(out, needed)
                 progress("copy", 0, size)
-                return _fill(copy, layout, reading, progress)
+                done = _fill(copy, layout, reading, progress)
             except BaseException:
                 _clear(copy)
                 shutil.rmtree(copy.store, ignore_errors=True)
                 raise
+    if not broken_links:
+        return done
+    note = f"these links in {layout.root} have no target, and were not copied: {join_names(broken_links)}"
+    return replace(done, warnings=(*done.warnings, note))
 
 
 def _check_target(copy: DataDir) -> None:

@@ -14,11 +14,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ....consensus.base.hashing import sha256
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
 from ....media.system.file_access import sync_everything
 from ...settings.data_dir import PRIVATE_MODE, DataDir
 from ...settings.run_as_data_dir_owner import Access
+from ..errors import MaintenanceRefused
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +91,26 @@ def size_of_files(root: Path) -> int:
     return total
 
 
+def check_links(root: Path) -> list[str]:
+    """Return the paths, among those that a backup copies, of the links whose target is missing.
+
+    Raises MaintenanceRefused if a whole folder of images is such a link, as when its disk is not mounted.
+    """
+    for folder in (root / item.name for item in ITEMS if item.is_merged):
+        if _is_broken_link(folder):
+            raise MaintenanceRefused(
+                f"{folder} is a link to {folder.readlink()}, which does not exist; "
+                "mount its disk, or remove the link"
+            )
+    tops = (DataDir(root=root).genesis_file, *(root / item.name for item in ITEMS))
+    paths = (path for top in tops for path in (files_in(top) if top.is_dir() else (top,)))
+    return [path.relative_to(root).as_posix() for path in paths if _is_broken_link(path)]
+
+
+def _is_broken_link(path: Path) -> bool:
+    return path.is_symlink() and not path.exists()
+
+
 def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tuple[Copied, ...]:
     """Copy the files other than the store from a data directory into a backup. The node may be running.
 
@@ -106,7 +128,8 @@ def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tu
 def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
     """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
     known = _NOT_LISTED | {item.name for item in ITEMS}
-    others = (path for path in root.iterdir() if path.name not in known and not path.samefile(backup))
+    others = (path for path in root.iterdir() if path.name not in known and path.exists())
+    others = (path for path in others if not path.samefile(backup))
     others = (path for path in others if not path.name.startswith(DataDir(root=root).bucket_index.name))
     return tuple(sorted(path.name for path in others if _has_files(path)))
 
@@ -132,7 +155,7 @@ def image_store_of(layout: DataDir) -> str | None:
 def restore_files(
     backup: Path, root: Path, *, reading: Access = nullcontext, skip: Container[Path] = ()
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Copy a backup's files into the data directory `root`, without overwriting any.
+    """Copy a backup's files into the data directory `root`. Only damaged images are overwritten.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
     `reading` gives the rights with which the backup is read. The backup's files in `skip` are not copied.
@@ -201,7 +224,7 @@ def _copy(
     in_use: bool = False,
     skip: Container[Path] = (),
 ) -> Copied:
-    """Copy the files in `source` that `target` lacks, with their permissions and modification times.
+    """Copy the files in `source` that `target` lacks or has damaged, with their permissions and modification times.
 
     `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.
     """
@@ -212,7 +235,9 @@ def _copy(
         (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)
     for file in map(Path, paths):
         copy = target / file.relative_to(source)
-        if file in skip or copy.exists() or is_temporary(str(file.relative_to(source))):
+        if file in skip or is_temporary(str(file.relative_to(source))):
+            continue
+        if copy.exists() and not _repairs(file, copy, reading):
             continue
         if in_use and file.suffix in _DATABASE_PARTS:
             continue
@@ -231,6 +256,14 @@ def _copy(
         size_bytes += len(content)
         files += 1
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
+
+
+def _repairs(file: Path, copy: Path, reading: Access) -> bool:
+    """Return whether `file` is named by the hash of its content, which the existing `copy` no longer has."""
+    if not copy.is_file() or sha256(copy.read_bytes()).hex() == copy.name:
+        return False
+    with reading():
+        return sha256(file.read_bytes()).hex() == file.name
 
 
 def _copy_database(file: Path, copy: Path, reading: Access) -> int:

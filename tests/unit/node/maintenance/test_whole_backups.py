@@ -183,6 +183,33 @@ def test_linked_folders_are_copied_and_unreadable_ones_are_an_error(data, tmp_pa
         back_up(data, tmp_path / "second")
 
 
+def test_an_image_folder_on_a_disk_that_is_not_mounted_stops_the_backup(data, tmp_path):
+    shutil.rmtree(data.objects)
+    data.objects.symlink_to(tmp_path / "other-disk")
+    with pytest.raises(MaintenanceRefused, match="other-disk, which does not exist"):
+        back_up(data, tmp_path / "backup")
+    assert not (tmp_path / "backup").exists()
+
+
+def test_other_links_without_a_target_are_named(data, tmp_path, capsys):
+    for name in ("objects/00", "api-token", "not-the-nodes"):
+        (data.root / name).symlink_to(tmp_path / "gone")
+    done = back_up(data, tmp_path / "backup")
+    (warning,) = done.warnings
+    assert all(name in warning for name in ("objects/00", "api-token"))
+    assert verify(capsys, done.out)["damage"] is None
+
+
+def test_a_restore_repairs_damaged_images_and_harms_no_intact_one(data, tmp_path, capsys):
+    damage(data.root / IMAGES[2], "changed")
+    backup = back_up(data, tmp_path / "backup").out
+    (data.root / IMAGES[2]).write_bytes(b"three")
+    damage(data.root / IMAGES[0], "truncated")
+    damage(data.root / IMAGES[1], "changed")
+    output(capsys, "db", "restore", str(backup), "--replace", "--data-dir", str(data.root))
+    assert [(data.root / name).read_bytes() for name in IMAGES] == list(CONTENTS.values())
+
+
 def test_the_bucket_and_images_that_were_damaged_before_are_named(data, tmp_path, capsys):
     with closing(sqlite3.connect(data.bucket_index)) as index:
         index.executescript("CREATE TABLE bucket (url); INSERT INTO bucket VALUES ('s3://faces/a')")
