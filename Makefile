@@ -81,7 +81,7 @@ docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the 
 	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs
 	@echo 'make docs: open build/docs/index.html' >&2
 
-reference: $(VENV)/.dev ## write the manual's pages on commands, settings and the Python API from the code
+reference: $(VENV)/.dev ## write the manual's pages on commands, settings, routes and the Python API from the code
 	@$(BIN)/python docs/site/reference.py
 
 images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=… some of faces, anonymized, answer

@@ -1,4 +1,4 @@
-"""Writes the manual's pages on commands, settings and the Python API from the code. `make reference` runs it.
+"""Writes the manual's pages on commands, settings, routes and the Python API from the code. `make reference` runs it.
 
 Each page begins with a part that is written by hand. Everything after the line `MARKER` is replaced.
 """
@@ -10,6 +10,7 @@ from typing import Final
 
 import click
 from python_reference import as_markdown, python_api
+from route_reference import routes
 
 from facechain.cli.main import COMMANDS, facechain, load
 from facechain.node.settings.config import SETTINGS, NodeConfig, render_config
@@ -59,6 +60,7 @@ PAGES: Final[dict[str, Callable[[], Iterator[str]]]] = {
     "commands.md": commands,
     "settings.md": settings,
     "python.md": python_api,
+    "routes.md": routes,
 }
 
 

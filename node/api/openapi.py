@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from ...consensus.enums_and_permissions import Role
 from .base.error_responses import PROBLEM_MEDIA_TYPE
-from .base.json_schema_helpers import TEXT
+from .base.json_schema_helpers import TEXT, Schema
 from .base.route_types import Access, Query, Route
+from .descriptions import ERROR_CODES, FIELDS, OPERATIONS
 from .response_schemas import ANSWERS, COMPONENTS
 from .routes import JSON, ROUTES
 
@@ -26,8 +27,18 @@ PATH_PATTERNS: Final = {
 }
 """Regular expressions for the path parameters that are not 64 hex digits, by parameter name."""
 
+CALLERS: Final = {
+    Access.OPEN: "anyone",
+    Access.READ: "anyone, unless the setting `api_read_token` requires a token",
+    Access.WRITE: "the API token, or a named token with the scope `submit`",
+    Access.ADMIN: "the admin token, or a named token with the scope `admin`, from the node's machine or an address "
+    "in the setting `api_admin`",
+}
+"""Who may call a route, in words. The document has it as `x-access`, because `security` cannot express all of it."""
+
 ERROR_SCHEMA: Final[dict[str, Any]] = {
     "type": "object",
+    "description": ERROR_CODES,
     "required": ["title", "status", "detail", "error"],
     "properties": {
         "title": {"type": "string", "description": "the status in words"},
@@ -55,7 +66,8 @@ def openapi_document(version: str) -> dict[str, Any]:
     paths[PATH] = {
         "get": {
             "operationId": "get_openapi",
-            "summary": "This document",
+            "summary": "The OpenAPI description of this API",
+            "x-access": CALLERS[Access.READ],
             "responses": {"200": {"description": "OK", "content": {JSON: {}}}},
         }
     }
@@ -68,7 +80,10 @@ def openapi_document(version: str) -> dict[str, Any]:
         },
         "paths": paths,
         "components": {
-            "schemas": {"Error": ERROR_SCHEMA, **COMPONENTS},
+            "schemas": {
+                "Error": ERROR_SCHEMA,
+                **{name: _described(name, schema) for name, schema in COMPONENTS.items()},
+            },
             "securitySchemes": {
                 "token": {"type": "http", "scheme": "bearer"},
                 "adminToken": {
@@ -85,6 +100,7 @@ def _operation(route: Route) -> dict[str, Any]:
     operation: dict[str, Any] = {
         "operationId": route.operation_id,
         "summary": route.summary,
+        "x-access": "a signing token" if route.signs else CALLERS[route.access],
         "parameters": [
             *(_path_parameter(name) for name in re.findall(r"{(\w+)}", route.path)),
             *(_query_parameter(query) for query in route.query),
@@ -98,6 +114,8 @@ def _operation(route: Route) -> dict[str, Any]:
             },
         },
     }
+    if route.operation_id in OPERATIONS:
+        operation["description"] = OPERATIONS[route.operation_id]
     if route.access is Access.WRITE:
         operation["security"] = [{"token": []}]
     if route.access is Access.ADMIN:
@@ -116,6 +134,23 @@ def _operation(route: Route) -> dict[str, Any]:
             "content": {media: {"schema": schema} for media in route.takes},
         }
     return operation
+
+
+def _described(name: str, schema: Schema) -> Schema:
+    """Return the schema of an operation or component with the descriptions that `FIELDS` has for it."""
+    for path, text in FIELDS.get(name, {}).items():
+        schema = _with_description(schema, path.split("."), text)
+    return schema
+
+
+def _with_description(schema: Schema, path: list[str], text: str) -> Schema:
+    """Return a copy of `schema` in which the field at `path` is described. Raise `KeyError` if there is none."""
+    if not path:
+        return {**schema, "description": text}
+    if "items" in schema:
+        return {**schema, "items": _with_description(schema["items"], path, text)}
+    fields = schema["properties"]
+    return {**schema, "properties": {**fields, path[0]: _with_description(fields[path[0]], path[1:], text)}}
 
 
 def _common_errors(route: Route) -> tuple[int, ...]:
@@ -146,7 +181,8 @@ def _query_parameter(query: Query) -> dict[str, Any]:
 def _success_response(status: int, route: Route) -> dict[str, Any]:
     schema = ANSWERS.get(route.operation_id)
     content: dict[str, Any] = {
-        media: {"schema": schema} if media == JSON and schema else {} for media in route.answers
+        media: {"schema": _described(route.operation_id, schema)} if media == JSON and schema else {}
+        for media in route.answers
     }
     headers = {name: {"description": about, "schema": TEXT} for name, about in (route.headers or {}).items()}
     return {"description": HTTPStatus(status).phrase, "content": content} | (

@@ -140,6 +140,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
+            "sole_producer",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
@@ -155,6 +156,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             pruned_below=NUMBER,
             mempool=record(statements=NUMBER, bytes=NUMBER),
             mining=FLAG,
+            sole_producer=FLAG,
             hash_rate=REAL,
             mining_failure=maybe(TEXT),
             uptime_seconds=REAL,
@@ -179,7 +181,13 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
-            uploads=maybe(record(bytes=NUMBER, capacity_bytes=NUMBER, max_file_bytes=NUMBER)),
+            uploads=maybe(
+                record(
+                    "quota_bytes", "nearly_full", "available",
+                    bytes=NUMBER, quota_bytes=NUMBER, capacity_bytes=NUMBER, max_file_bytes=NUMBER, nearly_full=FLAG,
+                    available=FLAG,
+                )
+            ),
         ),
         "get_params": record(retarget=TEXT, spacing_ms=NUMBER, pow_limit_bits=TEXT, quorum=NUMBER),
         "get_genesis": record(

@@ -9,7 +9,9 @@ import pytest
 
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.api.base.events import QUEUED_EVENTS_MAX, EventHub, TipChanged
+from facechain.node.api.descriptions import FIELDS, OPERATIONS
 from facechain.node.api.handlers.server_config_and_context import ApiConfig
+from facechain.node.api.response_schemas import ANSWERS, COMPONENTS
 from facechain.node.api.routes import ROUTES
 from facechain.node.http_server import ApiListenError, ApiServer
 from facechain.node.keys.owner_only_files import UnsafePermissions
@@ -266,9 +268,15 @@ def test_an_open_or_empty_token_file_is_refused(tmp_path: Path) -> None:
 
 
 def test_the_page_about_the_api_lists_every_route() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "api.md").read_text(encoding="utf-8")
-    listed = set(re.findall(r"^\| `(GET|POST|PUT|DELETE) (\S+)`", page, re.MULTILINE))
+    page = (Path(__file__).parents[2] / "docs" / "routes.md").read_text(encoding="utf-8")
+    listed = set(re.findall(r"^### `(GET|POST|PUT|DELETE) (\S+)`", page, re.MULTILINE))
     assert listed == {(route.method, route.path) for route in ROUTES} | {("GET", "/openapi.json")}
+
+
+def test_every_description_belongs_to_a_route_or_schema() -> None:
+    operations = {route.operation_id for route in ROUTES}
+    assert set(OPERATIONS) <= operations
+    assert set(FIELDS) <= set(ANSWERS) | set(COMPONENTS)
 
 
 @pytest.mark.parametrize(

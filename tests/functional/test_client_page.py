@@ -11,7 +11,8 @@ from support.api_thread import ApiThread
 from support.chain import SUBMITTER
 from support.pictures import make_picture
 
-PAGE = (Path(__file__).parents[2] / "docs" / "client.md").read_text(encoding="utf-8")
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "client.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 PICTURES = {f"{number}.png": make_picture(number) for number in range(1, 4)}
 
@@ -39,10 +40,11 @@ def test_every_example_runs_and_prints_what_it_should(
     assert errors == re.findall(r"print\(error\)  # (.*)", PAGE)
 
 
-def test_the_page_names_every_method_and_error() -> None:
+def test_the_manual_names_every_method_and_error() -> None:
     from facechain.node import client
 
-    methods = {name for name in vars(client.NodeClient) if name[0] != "_"} - {"open", "close"}
-    assert set(re.findall(r"^\| `(\w+)\(", PAGE, re.MULTILINE)) == methods
-    errors = {name for name in dir(client) if name.endswith("Error")} - {"ClientError"}
-    assert set(re.findall(r"^\| `(\w+Error)`", PAGE, re.MULTILINE)) == errors
+    methods = {name for name in vars(client.NodeClient) if name[0] != "_"}
+    reference = (DOCS / "python.md").read_text(encoding="utf-8")
+    assert set(re.findall(r"^#### `NodeClient\.(\w+)`", reference, re.MULTILINE)) == methods
+    errors = {name for name in dir(client) if name.endswith("Error")}
+    assert set(re.findall(r"`(\w+Error)`", PAGE)) == errors

@@ -1,4 +1,4 @@
-"""The committed pages on commands, settings and the Python API say what the code says."""
+"""The committed pages on commands, settings, routes and the Python API say what the code says."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ from types import ModuleType
 import pytest
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGES = ["commands.md", "settings.md", "python.md"]
+PAGES = ["commands.md", "settings.md", "python.md", "routes.md"]
 
 
 @pytest.fixture
@@ -38,6 +38,18 @@ def test_the_page_is_not_stale(renewed: dict[str, str], page: str) -> None:
 def test_the_python_page_has_parameters_fields_methods_and_errors() -> None:
     page = (DOCS / "python.md").read_text("utf-8")
     for text in ("def anonymize_image(", "- `data: bytes`", "#### `NodeApi.status`", "- `ConfigError`: "):
+        assert text in page
+
+
+def test_the_page_of_routes_has_callers_parameters_bodies_fields_and_errors() -> None:
+    page = (DOCS / "routes.md").read_text("utf-8")
+    for text in (
+        "Who may call: a signing token.",
+        "| `Idempotency-Key` | header |",
+        "- `seconds` (integer from 1 to ",
+        "  - `behind_by` (integer): The number of",
+        "| 429 | `backlog-full` |",
+    ):
         assert text in page
 
 

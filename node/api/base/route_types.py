@@ -48,6 +48,8 @@ class Route:
     handler: Handler
     summary: str
     access: Access = Access.READ
+    signs: bool = False
+    """Whether the token must be tied to a key. This only describes the route: its handler checks the token."""
     query: tuple[Query, ...] = ()
     request_headers: tuple[Query, ...] = ()
     answers: tuple[str, ...] = ("application/json",)

@@ -1,0 +1,264 @@
+"""Holds the prose of the OpenAPI document: what each route does, and what fields and error codes mean.
+
+The texts are CommonMark. `openapi` joins them with the table of routes and the response schemas, and the manual's
+reference of the routes is generated from the result. They must make sense without the manual.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+_NEXT_PAGE: Final = "For the next page, pass `next_before` as `before`."
+
+OPERATIONS: Final[Mapping[str, str]] = {
+    "get_account": "The roles are those for the next block.",
+    "get_roles": "Lists every role that was ever granted, with its height intervals and the key's name. "
+    "`held` refers to the next block, or to the block at `height`.",
+    "get_proposals": "Open proposals come first.",
+    "get_checkpoints": "Lists up to 200 blocks, down to the checkpoint in force or to the height `first`.",
+    "get_upgrade": "`requests` are those made since the last decision.",
+    "get_blocks": _NEXT_PAGE,
+    "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before.",
+    "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",
+    "get_batch_grants": "Lists the newest 1,000 grants, oldest first.",
+    "get_image": "Pixel hashes are tried first. Several keys can register the same image, and the response lists "
+    "at most 100 of these claims. The error `not-registered` also has a `result`: `not-found`, or `cannot-tell` if "
+    "this node may not know all registrations. Its `reasons` explain why, and `searched` names the network, the "
+    "height and the time.",
+    "get_looks": "Searches the public batches that include perceptual hashes, by the Hamming distance of the 256-bit "
+    "hash, and returns 5 results by default. A hash within 48 bits is only a candidate, not yet a match. Use `also` "
+    "for the hashes of the query transforms, which `facechain.media.pixels.query_transforms.query_hashes` computes.",
+    "get_watermark": "`code` is the watermark's 8 bytes in hex.",
+    "get_evidence": "The proof leads to the tip, or with `version=2` or higher to the newest checkpoint that covers "
+    "it. From protocol version 2 on, every proof file has version 3, and `version=1` gets 409 `proof-version`.",
+    "post_evidence": "The body is the hashes, 32 bytes each. The response has one entry per hash: an array of up to "
+    "16 proof files, oldest first, or nil if you must ask for that hash separately.",
+    "get_role_proof": "The proof is under the tip. `role` is `admin`, `producer`, `submitter` or `viewer`.",
+    "get_header_proofs": "Returns headers from the height `first` up to the tip, 500 by default, each preceded by its "
+    "length as a u32. Pruned heights get 404 `evidence-unavailable`.",
+    "get_stages": "`limit` is 20 by default. A page never ends within a block, so it may be longer. "
+    + _NEXT_PAGE,
+    "get_trail": "Returns the clustering, the filter, the generation, the model with its evaluation and privacy "
+    "records, and the training data. `result` and `reasons` are about the batch or stage itself.",
+    "get_equivocations": "The latest come first. `blocks` and `statements` count them since the node started.",
+    "post_peer": "The status is 201, or 200 if the peer was added before. An operator can add at most 256 peers. "
+    "The change is on disk before the response is sent.",
+    "post_ban": "`peer` is a node key (64 hex digits), an address or a network. The ban is on disk before the "
+    "response is sent, and ends the connections that it affects.",
+    "post_statements": "Send one signed statement in its binary form as `application/octet-stream`. The status is 202 "
+    "once it is on disk, or 200 with its current receipt if the node already knows it.\n\n"
+    "Send several as an array of byte strings, with the other media type. The status is 202 if the node has all of "
+    "them, and 207 otherwise. `results` has one entry per statement, in order, with its own `status` and either a "
+    "receipt or an `error`.\n\n"
+    "A node whose mempool is full refuses the whole request with 429 `mempool-full`. If there is room for some of "
+    "the statements, only the others get 429.",
+    "post_images": "Registers the images as a public batch, as `facechain submit` does. **Every node will serve the "
+    "files, with all their metadata.** The status is 202 once the batch is on the node's disk, or 200 if the key has "
+    "registered these images before.\n\n"
+    "If one image cannot be registered, none is, and the code is `image-refused`. An archive may contain up to 16,384 "
+    "files and 256 MiB when unpacked, and no other archives. A node works on four such requests at a time and "
+    "answers others with 503.",
+    "post_marked_images": "Returns the image with a watermark and a signed C2PA manifest, in the format and with the "
+    "metadata of the original. The registration is on the node's disk before the response is sent, and reaches the "
+    "chain in the background. The model's name becomes public. The file is published only with `publish=true`, "
+    "which cannot be combined with `perceptual_hash=false`. A watermark needs 256 pixels on each side.\n\n"
+    "For 24 hours, the same request with the same `Idempotency-Key` and a token of the same key gets the same file, "
+    "and registers nothing. An empty `Idempotency-Key` is ignored. For this the node keeps the marked file, encrypted "
+    "so that only the complete request, with the unmarked image, can open it. It keeps at most 1 GiB for each key, "
+    "and deletes the oldest files first. An expired file is deleted at the next such request or start.",
+    "get_marked_image": "With `wait=N`, the node responds when the image has N confirmations, or after 30 seconds "
+    "with the receipt as it is then.",
+    "put_object": "The file must have that SHA-256, be an image that can be registered, and belong to a public batch "
+    "that is on the chain or in this node's mempool. For a private batch, a node accepts only encrypted files. The "
+    "settings `max_image_mib` and `uploaded_images_mib` limit one file and all uploads together.",
+    "post_objects": "Takes up to 16,384 files in a body of at most 24 MiB. The lengths are big-endian. At the first "
+    "file that is refused, the request ends with the error that `PUT` would give. The files before it are kept.",
+    "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use it to "
+    "resume an interrupted upload.",
+    "post_references": "Takes up to 64 references of at most 128 KiB. The body is a ledger key (32 bytes), its "
+    "signature (64) and the entries. Each entry is a length as u32, the hash of the registered file and the "
+    "reference. The signature has purpose `api` and one part: the hash of the entries, tagged "
+    "`facechain/references/v1`. The node ignores references of files that another key registered first or that were "
+    "erased, and answers how many of the rest it has (`held`).",
+    "get_algorithms": "They are `io.iscc.v0`, the fingerprint in facechain's manifests, and `com.adobe.trustmark.P`, "
+    "a TrustMark. facechain's own watermark is not among them, because C2PA's API allows only algorithms on its list.",
+    "get_matches_by_binding": "The best matches come first, with a `similarityScore` from 0 to 100. The node returns "
+    "10 by default and at most 50. A 503 `busy` means that it is still reading the manifests of many new files.\n\n"
+    "The value of `io.iscc.v0` is a sequence of ISCC units (IEP-0020). An equal Instance-Code scores 100. An "
+    "Image-Code or Data-Code that differs in at most 32 of 256 bits scores at most 99. Other units match nothing, and "
+    "neither does the Image-Code of a flat colour or a plain gradient.\n\n"
+    "The value of a TrustMark is `2*` followed by its 68 bits, in base64, as Adobe's API expects it. The node needs "
+    "no TrustMark models for this search.",
+    "post_detect": "Applies the rules of `facechain detect`, and signs the result. The node does not keep the image.",
+    "post_matches_by_content": "Searches by the exact pixels, or else as the detector does, by perceptual hash and "
+    "watermark. The detector's match comes first, then the nearest others. Images that differ are left out, and so "
+    "is a partly AI-generated image of which this one may be the source. `/matches/byReference` is not offered, "
+    "because a node does not fetch URLs for others.",
+    "get_manifest": "The manifest store is that of the registered file, unchanged. The node does not check its "
+    "signatures.",
+    "get_events": "| event | data |\n|---|---|\n"
+    "| `tip` | The height, hash and time of the new tip, its number of statements, and the number of `disconnected` "
+    "blocks. Every stream starts with the current tip. |\n"
+    "| `receipt` | The id, receipt, height and code of a statement. |\n"
+    "| `store` | `state` and `reason`, when the store fails or recovers. |\n"
+    "| `alarm` | A fork that an operator must look at: `reason` (`deep-reorganisation` or `refused-fork`), `at_ms`, "
+    "`depth`, `fork_height`, and the tips `left` and `right`. |\n"
+    "| `equivocation` | The `key`, and the evidence as in `GET /v1/equivocations`. It is sent once for each "
+    "position. |\n\n"
+    "A node serves up to 128 streams, and closes one that falls 256 events behind.",
+    "get_metrics": "Each metric has a line of help. The counts of `relay` in `GET /v1/status` appear as "
+    "`facechain_relay_…_total`.",
+    "get_health": "While the node can only read, it answers 503 `store-unavailable` with the reason.",
+}
+"""What a route's summary leaves unsaid, by operation id."""
+
+FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
+    "Claim": {
+        "place": "The height of the block, the statement's index in it, and the record's index in the batch.",
+        "time": "The image was registered after `from_ms` (the block's median time past) and before `until_ms` "
+        "(the block's time plus the network's limit for future times).",
+        **dict.fromkeys(("model", "clustering", "filter"), "The stage that the batch names."),
+        "disputed": "The author's key was reported as compromised from before that block.",
+        "retracted": "Whether the registration was withdrawn.",
+        "attestations": "One for each auditor, other than the batch's author, who reproduced the image.",
+        "attested_by_own_author": "Whether the batch's author has attested it too.",
+        "reasons": "Every objection to the claim. `severity` is `caution` or `bad`.",
+    },
+    "get_status": {
+        "chainwork": "The tip's chainwork in hex.",
+        "sync": "The best chain that this node can download: one whose headers it has received, which has more work "
+        "than its own, and whose next block body may be available from a peer that sent the headers.",
+        "sync.syncing": "Whether the node is catching up.",
+        "sync.headers": "The height of that chain, or of the node's own tip if there is none.",
+        "sync.headers_checked": "The height up to which a chain with little work has been checked before any of it "
+        "is stored, or 0.",
+        "sync.bodies_missing": "The number of block bodies still to download.",
+        "sync.behind_by": "The number of that chain's blocks above the node's tip.",
+        "sync.progress": "The share of its blocks that need no more downloading, from 0 to 1.",
+        "sync.blocks_per_second": "The rate over the last 10 seconds, or since the start.",
+        "sync.eta_seconds": "The time that `behind_by` blocks take at this rate.",
+        "relay": "Counts since the node started. `blocks` were assembled from relayed parts, for which `block_bytes` "
+        "were received. Of the `announcements` received, `announcements_known` were of known blocks. Of the "
+        "statements of new blocks, the node had `statements_reused` and had to ask for `statements_fetched`. Of the "
+        "`statements_received` in responses, it already had `statements_repeated`. Of the `statements_sent`, "
+        "`statements_sent_again` had been sent to the same peer before.",
+        "pruned_below": "This node has deleted the records below that height.",
+        "sole_producer": "This node mines with the only producer key of the network.",
+        "block_version": "The protocol version of the next block.",
+        "upgrade": "The scheduled version, its height, and whether this node knows it.",
+        "store.state": "`ok` or `failing`.",
+        "reorganisations": "Those since the node started, with the last `alarm`.",
+        "equivocations": "Those seen since the node started.",
+        "images": "How many files are stored here (`held`), and how many of them were `fetched` from peers.",
+        "uploads": "The uploaded files. `capacity_bytes` is the quota, or less if the disk is smaller.",
+    },
+    "get_checkpoints": {
+        "administrators_changed": "The heights at which the administrators changed.",
+        "chain": "The hashes of the blocks named in `at`.",
+    },
+    "get_block": {"seal": "The producer's signature."},
+    "get_statement": {
+        "receipt": "A level that `facechain submit` reports, except `missing`. `sealed` means included in a block.",
+        "holders": "With the receipt `relayed`: the number of other nodes that have the statement.",
+        "refused": "The rule that the statement broke, for as long as this node remembers it.",
+    },
+    "get_batch_images": {
+        "images.held": "Whether this node has the file.",
+        "images.result": "The image's overall result, unless this batch's own registration is withdrawn or disputed.",
+    },
+    "get_batch_clusters": {"clusters.first": "The position of the cluster's first image in the batch."},
+    "post_look_ups": {
+        "images.file": "For a registered image: its `state` (`published`, `unpublished`, `private`, `withdrawn` or "
+        "`erased`), and the `author` who registered it first.",
+    },
+    "get_image": {
+        "matched": "Which kind of hash it was.",
+        "result": "`verified`, `withdrawn` or `disputed`, derived from all claims as in an audit. It is null if the "
+        "node has pruned the oldest record.",
+    },
+    "get_looks": {
+        "scanned": "The number of images that were searched.",
+        "complete": "If it is false, an empty result proves nothing.",
+        "matches.look": "Which of your hashes was near.",
+        "older": "If `matches` is full: those of the `limit` oldest matches that it lacks.",
+    },
+    "get_watermark": {
+        "complete": "False if there are too many claims, or if the node has pruned records that might match."
+    },
+    "get_equivocations": {
+        "keys.found": "`kind` is `block`, with `height` and `parent`, or `statement`, with `sequence`. `first` and "
+        "`second` are the two hashes or ids."
+    },
+    "get_peers": {
+        "peers.kind": "`inbound`, or the reason why this node connected.",
+        "peers.announces_with_leaves": "The peer was asked to announce blocks at once, with their leaves.",
+        "peers.pruned_below": "The peer has no block bodies below this height.",
+        "named": "The peers that the operator added.",
+    },
+    "post_images": {
+        "batches": "The statement ids, which you can follow with `GET /v1/statements/{id}` or with events.",
+        "warnings": "Names the images whose watermark will not lead to this registration.",
+    },
+    "post_detect": {
+        "sure": "The confidence: `high`, `medium` or `low`.",
+        "layers": "The signals, each with its result.",
+    },
+    "get_marked_image": {
+        "level": "`pending` until the node has put the image into a batch, which it does once per block interval. "
+        "After that it is the receipt of that batch.",
+    },
+}
+"""The meaning of fields that their names do not explain, by operation id or schema name, and then by dotted path."""
+
+ERROR_CODES: Final = """\
+The `code` of an error is the name of a rule of the protocol, or one of these:
+
+| status | code | meaning |
+|---|---|---|
+| 400 | `bad-request` | A parameter has a wrong value. |
+| 400 | `unknown-parameter` | The route does not know a query parameter, and did nothing. `/v1/marked-images` and \
+`/v1/references` refuse every unknown one. Other routes that write refuse `private`, `unpublished`, `encrypt`, \
+`publish` and near misses such as `privat` or `isPrivate=true`, and ignore the rest with a warning in `warnings` and \
+in the header `Facechain-Warning`. Reads ignore them all. |
+| 400 | `decode-error` | The body is not in the canonical binary form. |
+| 400 | `image-…` | The file cannot be registered. |
+| 400 | `watermark-impossible` | No watermark could be read back from the image. Add `watermark_optional=true` to \
+mark it without one. |
+| 401 | `token-required`, `admin-token-required` | The token is missing or wrong. |
+| 403 | `unauthorized-author` | The key does not have the role that it needs. |
+| 403 | `no-signer` | The route needs a signing token. |
+| 403 | `admin-elsewhere` | A change of peers or bans came from another machine. |
+| 403 | `not-registered` | An uploaded file belongs to no public batch, and is not an encrypted file of a private \
+one. |
+| 403 | `not-published` | The key that first registered an uploaded file has not published it. |
+| 404 | `not-registered` | The chain has no such image. |
+| 404 | `not-marked` | The token's key has not marked a file with this hash. |
+| 404 | `object-not-available`, `objects-disabled` | This node does not have the file, or stores no files at all. |
+| 404 | `peer-not-found`, `ban-not-found`, `block-not-found`, `statement-not-found`, `manifest-not-found`, \
+`evidence-unavailable`, `no-such-path` | This node does not have what was asked for. |
+| 405 | `method-not-allowed` | The path exists, but not with this method. |
+| 408 | `request-timeout` | The body did not arrive within 30 seconds. |
+| 409 | `registered`, `records-not-committed` | There is no proof of absence, because the image is registered or the \
+network runs protocol version 1. |
+| 409 | `proof-version` | The network has no proof files of the requested version. |
+| 409 | `too-many-peers` | No more peers can be added. |
+| 409 | `duplicate-approval` | The key has already approved this proposal. |
+| 409 | `bad-sequence`, `sequence-gap`, `sequence-taken` | The statement has the wrong sequence number. `expected` \
+is the one to sign with. |
+| 410 | `erased`, `withdrawn` | An uploaded file was erased or withdrawn. |
+| 413 | `oversized` | The body, a file or a statement is too large. |
+| 415 | `media-type` | The `Content-Type` is not one that the route accepts. |
+| 422 | `object-mismatch` | An uploaded file does not have the hash in the path. |
+| 422 | `idempotency-key-reused` | The `Idempotency-Key` was used for another image or with other parameters. |
+| 422 | any other rule | The statement is invalid. |
+| 429 | `mempool-full` | Too many statements are waiting for a block. |
+| 429 | `backlog-full` | Too many marked images are waiting to be registered. |
+| 501 | `marking-unavailable` | The node has no usable certificate, or lacks the extra `c2pa`. |
+| 503 | `busy`, `too-many-listeners` | The node is at one of its limits. |
+| 503 | `certificate-expired`, `signing-failed`, `time-stamp-unavailable` | The node cannot sign: its certificate \
+has expired, a signing command failed, or its time-stamp authority gave no time stamp. |
+| 503 | `store-unavailable`, `storage-unavailable` | The node's disk, or the bucket with its images, is failing. |
+| 507 | `object-quota`, `object-folder` | The quota for uploads is used up, or the disk is full. |
+
+Responses with status 429 or 503 have a `Retry-After` header. Every error has the following fields."""
