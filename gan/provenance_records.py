@@ -3,7 +3,7 @@
 Once signed and submitted to the chain, these records are an image's provenance.
 
 Each step writes `stage.json` next to its output, with the records of all earlier steps followed by its own,
-so that any output can be submitted by itself. docs/batch-folder.md describes the format.
+so that any output can be submitted by itself. docs/formats.md describes the format.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class StageRecord:
             )
 
     def to_json(self) -> dict[str, object]:
-        """Return this provenance record as a JSON object for `stage.json` (see docs/batch-folder.md)."""
+        """Return this provenance record as a JSON object for `stage.json` (see docs/formats.md)."""
         return {
             "label": self.label,
             "stage_type": self.stage_type.label,

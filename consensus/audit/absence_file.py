@@ -2,7 +2,7 @@
 
 Such a file may come from anyone and is untrusted until :mod:`.verify_absence` has checked it.
 
-Source: ``docs/proof-files.md``, section "Proof of absence".
+Source: ``docs/formats.md``, section "Proof of absence".
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ A checkpoint is a block that the administrators have declared final. If the imag
 checkpoint, that checkpoint is the anchor, and a checkpoint chain (:mod:`.checkpoint_chain`) leads to it from
 the genesis. Otherwise the anchor is the node's tip.
 
-Source: ``docs/proof-files.md``.
+Source: ``docs/formats.md``.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Anyone can create an empty chain on which nothing is registered. The proof there
 auditor can confirm that its newest block is on the real chain, for example from its own block headers
 (:class:`.judgement.TrustAnchors`).
 
-Source: ``docs/proof-files.md``, section "Proof of absence".
+Source: ``docs/formats.md``, section "Proof of absence".
 """
 
 from __future__ import annotations

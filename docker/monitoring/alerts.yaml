@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot mark images: {{ $labels.reason }}"
-          action: "docs/api.md explains that error code, and node.log has the cause"
+          action: "docs/routes.md explains that error code, and node.log has the cause"
       - alert: FacechainMarkingBusy
         expr: increase(facechain_marking_failures_total{reason="busy"}[10m]) > 0
         for: 15m

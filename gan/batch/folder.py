@@ -1,4 +1,4 @@
-"""Writes a batch of generated images to a folder (layout: docs/batch-folder.md).
+"""Writes a batch of generated images to a folder (layout: docs/formats.md).
 
 The folder is built under a temporary name and then renamed, so an incomplete one never has the final name.
 """

@@ -234,7 +234,7 @@ def describe_object(data: bytes) -> ImageObject:
 def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
     """Serialise a batch's list of image files (its manifest) as canonical JSON, ready to be hashed.
 
-    docs/batch-folder.md describes the format.
+    docs/formats.md describes the format.
     """
     entries = [
         {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}

@@ -3,6 +3,16 @@
 If there are too many to report, each author gets a quota, which is filled with that author's oldest
 statements. Later statements thus cannot push out earlier ones, and an unfavourable measurement cannot be
 hidden by flooding.
+
+A proof file has room for 32 statements besides the batch, and is filled in this order:
+
+1. The stages that the batch names, and withdrawals of the image or batch. These always fit.
+2. The stages that those were made from, such as the training data, nearest first.
+3. Measurements by the model's own author.
+4. Attestations of the image by others, and then that of the batch's author.
+5. Measurements by others.
+
+A stage is included together with its withdrawals or not at all.
 """
 
 from __future__ import annotations

@@ -121,7 +121,7 @@ LAYERS: dict[Path, str] = {
 LISTS: dict[Path, bool] = dict.fromkeys([(6,), (8,), (14,), (14, ANY, 3)], True) | {
     path: True for path, codec in CODECS.items() if codec is HASHES and path != (2,)
 }
-"""Lists of which each part counts. Others may hold more than is needed, or be told in part: `docs/proof-files.md`."""
+"""Lists of which each part counts. Others may hold more than is needed, or be told in part: `docs/formats.md`."""
 
 
 def _find(table: dict[Path, Any], path: Path) -> Any:

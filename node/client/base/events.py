@@ -1,4 +1,4 @@
-"""Reads a node's server-sent events (docs/api.md), and reconnects when the connection breaks.
+"""Reads a node's server-sent events (docs/routes.md), and reconnects when the connection breaks.
 
 Events that occur while disconnected are lost. Each connection begins with the current tip, and everything
 else can be read from the API.

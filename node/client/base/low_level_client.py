@@ -1,4 +1,4 @@
-"""`NodeApi`, the low-level client, with one typed method for each route of a node's HTTP API (docs/api.md).
+"""`NodeApi`, the low-level client, with one typed method for each route of a node's HTTP API (docs/routes.md).
 
 Responses are parsed but not verified. Audits use them only to locate evidence, which they then verify.
 """

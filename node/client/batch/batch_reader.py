@@ -1,6 +1,6 @@
 """Reads and checks a batch on disk before anything is signed.
 
-A batch is a folder written by `facechain produce` (docs/batch-folder.md), a plain folder of images, or a zip
+A batch is a folder written by `facechain produce` (docs/formats.md), a plain folder of images, or a zip
 archive of either. Every image is decoded and hashed here, and the hashes stored in the folder are checked
 against the results. torch is not needed.
 """

@@ -49,7 +49,7 @@ Progress = Callable[[int, int], None]
 
 
 def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
-    """Return the exact bytes of the batch's manifest.json, whose hash is registered (docs/batch-folder.md)."""
+    """Return the exact bytes of the batch's manifest.json, whose hash is registered (docs/formats.md)."""
     objects = [
         {"media_type": image.media_type, "name": image.file_hash.hex(), "size": image.size_bytes}
         for image in images

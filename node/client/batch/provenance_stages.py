@@ -1,4 +1,4 @@
-"""Reads a batch's provenance from its folder (docs/batch-folder.md), and turns it into statement payloads.
+"""Reads a batch's provenance from its folder (docs/formats.md), and turns it into statement payloads.
 
 Provenance consists of stages: steps in making the images, such as training the model. On disk, stages refer
 to each other by short labels. The labels are replaced by statement ids as the stages are signed.
