@@ -10,7 +10,7 @@ import json
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from queue import SimpleQueue
@@ -126,40 +126,40 @@ class _SmallImages:
 
     def __init__(self, source: Source) -> None:
         self._source = source
-        self._processes: list[HashingWorker] = []
+        self._workers: HashingWorker | None = None
         self._free_slots: SimpleQueue[HashingWorker | None] = SimpleQueue()
+        """One item for each process that can take a group of images. None stands for this process."""
         self._free_slots.put(None)
 
     @property
     def ahead(self) -> int:
         """How many groups of images to queue for hashing at once: one, or several if there are worker processes."""
-        return SMALL_AHEAD if self._processes else 1
+        return SMALL_AHEAD if self._workers else 1
 
     def expect(self, images: int) -> None:
-        """Start worker processes for hashing, if the number of `images` still to be hashed makes that worthwhile."""
+        """Use worker processes from now on, if the number of `images` still to be hashed makes that worthwhile."""
         # Workers open files by path, so they would follow a symbolic link that the source refuses.
         is_plain = isinstance(self._source, FolderSource) and not self._source.refused
-        is_worth_it = images >= PROCESSES_FROM and is_plain and can_start()
-        if self._processes or not is_worth_it:
+        is_worth_it = images >= PROCESSES_FROM and PROCESSES > 0 and is_plain and can_start()
+        if self._workers or not is_worth_it:
             return
-        with suppress(OSError):
-            for _ in range(PROCESSES):
-                self._processes.append(HashingWorker())
-                self._free_slots.put(self._processes[-1])
+        self._workers = HashingWorker()
+        for _ in range(PROCESSES):
+            self._free_slots.put(self._workers)
 
     def examine(self, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
         """Hash a group of images in the next free process. Return each one's `ImageFacts` or error, in order."""
-        place = self._free_slots.get()
+        slot = self._free_slots.get()
         try:
-            return examine_names(self._source, names) if place is None else place.examine(self._source, names)
+            return examine_names(self._source, names) if slot is None else slot.examine(self._source, names)
         finally:
-            if place is None or place.is_alive:
-                self._free_slots.put(place)
+            if slot is None or slot.is_alive:
+                self._free_slots.put(slot)
 
     def close(self) -> None:
         """End the worker processes."""
-        for process in self._processes:
-            process.close()
+        if self._workers:
+            self._workers.close()
 
 
 def _are_small(examined: Sequence[ImageFacts | BatchRejected]) -> bool:

@@ -9,6 +9,7 @@ import pytest
 from PIL import Image
 
 from facechain.media.marks.source_type_writer import COMPOSITE, with_source
+from facechain.media.workers import worker_pool
 from facechain.node.client.batch import parallel_hashing as images_module
 from facechain.node.client.batch.batch_reader import read_batch
 from facechain.node.client.batch.batch_rejection import BatchFolderSource, BatchRejected
@@ -38,6 +39,13 @@ def _shown(found) -> list[object]:
     return [item.diagnostics() if isinstance(item, BatchRejected) else item for item in found]
 
 
+def _kill_worker(workers: HashingWorker, source) -> None:
+    workers.examine(source, NAMES[:1])
+    (process,) = workers._pool._idle
+    process.kill()
+    process.wait()
+
+
 def test_a_process_beside_finds_the_same(source, process) -> None:
     here = _shown(examine_names(source, NAMES))
     assert _shown(process.examine(source, NAMES)) == here
@@ -65,8 +73,9 @@ def test_what_packages_print_is_no_answer(source, tmp_path_factory, monkeypatch)
 
 
 def test_what_a_process_leaves_when_it_dies_is_examined_here(source, process) -> None:
-    process.process.kill()
+    _kill_worker(process, source)
     assert _shown(process.examine(source, NAMES)) == _shown(examine_names(source, NAMES))
+    assert not process.is_alive
 
 
 def test_more_groups_are_under_way_only_with_processes_and_a_dead_one_gets_no_more(
@@ -77,9 +86,7 @@ def test_more_groups_are_under_way_only_with_processes_and_a_dead_one_gets_no_mo
     assert small.ahead == 1
     small.expect(images_module.PROCESSES_FROM)
     assert small.ahead == images_module.SMALL_AHEAD
-    (process,) = small._processes
-    process.process.kill()
-    process.process.wait()
+    _kill_worker(small._workers, source)
     for _ in range(2):
         assert _shown(small.examine(NAMES)) == _shown(examine_names(source, NAMES))
     assert small._free_slots.qsize() == 1
@@ -91,9 +98,11 @@ def test_a_batch_is_the_same_with_processes(source, tmp_path: Path, monkeypatch)
     begun = []
     monkeypatch.setattr(images_module, "PROCESSES", 2)
     monkeypatch.setattr(images_module, "PROCESSES_FROM", 1)
-    monkeypatch.setattr(images_module, "HashingWorker", lambda: begun.append(HashingWorker()) or begun[-1])
+    start = worker_pool.start_worker
+    monkeypatch.setattr(worker_pool, "start_worker", lambda *given: begun.append(start(*given)) or begun[-1])
     together = read_batch(tmp_path, skip_damaged=True)
-    assert len(begun) == 2
+    assert 1 <= len(begun) <= 2
+    assert None not in [process.poll() for process in begun]
     assert replace(together, damaged=()) == replace(alone, damaged=())
     assert _shown(together.damaged) == _shown(alone.damaged)
 
