@@ -121,7 +121,7 @@ class ChainState(ChainReading):
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
-        self.passed_over: StoreError | None = None
+        self.tolerated_error: StoreError | None = None
         """The database error that occurred while a block was being recorded as invalid, or None if there was none.
 
         The chain carries on despite such an error. `ChainRunner` later reports it and resets this attribute.
@@ -375,7 +375,7 @@ class ChainState(ChainReading):
             await run(partial(self.keep_refusal, found.node.hash, sealed))
         except StoreError as error:
             _log.warning("block %s is refused until the node restarts: %s", found.node.hash.hex(), error)
-            self.passed_over = error
+            self.tolerated_error = error
 
     def next_plan(self) -> ReorgPlan | None:
         """Return which blocks to disconnect and connect next, or None if the tip is already the best one.

@@ -305,7 +305,7 @@ class ChainRunner:
 
         The node then stops accepting new data, so that a full disk is noticed at the first failed write.
         """
-        error, self.chain.passed_over = self.chain.passed_over, None
+        error, self.chain.tolerated_error = self.chain.tolerated_error, None
         if error is not None:
             self.note_trouble(error)
 
