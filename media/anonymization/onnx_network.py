@@ -1,4 +1,12 @@
-"""Runs ONNX networks with ONNX Runtime, and reads the files of the anonymiser's model folder."""
+"""Runs ONNX networks with ONNX Runtime, and reads the files of the anonymiser's model folder.
+
+ONNX Runtime runs the detector and the painter faster than OpenCV does. There is no fallback to OpenCV, because
+every network would then have two ways to run.
+
+The package is imported with the first network, so a node never loads it, and its telemetry is turned off before
+that. A program that imports `onnxruntime` earlier must set `ORT_DISABLE_TELEMETRY=1` itself, since this module
+can then only turn off the later events.
+"""
 
 from __future__ import annotations
 

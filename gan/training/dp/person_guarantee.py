@@ -40,6 +40,7 @@ class PersonGuarantee:
     """The largest number of training images of any one person, and that person's privacy loss ε.
 
     The keys are `dp_person_images` and `dp_person_epsilon`. The mapping is empty if these were not computed.
+    They describe a real person, so they are only printed, and no stage record contains them.
     """
     warnings: tuple[str, ...] = ()
 

@@ -2,7 +2,8 @@
 
 The pick is among all portraits whose attributes, such as pose and age, suit the real face. Callers cannot
 choose a portrait, and must supply many different faces. This keeps the feature from being used to put a
-particular person into a photograph.
+particular person into a photograph. A set that is built so that only one portrait fits defeats the random choice,
+but the record of the result still names that set.
 """
 
 from __future__ import annotations
