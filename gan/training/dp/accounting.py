@@ -125,7 +125,8 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     """Return the privacy cost ε of `steps` training steps with DP-SGD, computed by two methods.
 
     Raises:
-        PrivacyError: the method that should be tighter gives the higher ε, so one of them is wrong.
+        PrivacyError: δ is too small for floating-point arithmetic, or the method that should be tighter gives
+            the higher ε, so one of them is wrong.
     """
     if steps == 0:
         return Spending(prv=0.0, rdp=0.0)
@@ -133,7 +134,12 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     tight, loose = PRVAccountant(), RDPAccountant()
     tight.history, loose.history = list(history), list(history)
     with _quiet_accountants():
-        prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
+        try:
+            prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
+        except ValueError as error:
+            raise PrivacyError(
+                f"ε cannot be computed at δ = {mechanism.delta:g} ({error})", hint="raise --dp-delta"
+            ) from error
         rdp = float(loose.get_epsilon(mechanism.delta))
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
         raise PrivacyError(

@@ -34,6 +34,12 @@ TAIL_SHARE: Final = 1e-4
 
 Tails must be cut off to compute ε numerically. Subtracting their probability from δ keeps the bound valid.
 """
+ROUNDING_PER_STEP: Final = 2e-15
+"""The part of δ that is set aside, for each training step, for rounding errors in the Fourier transform.
+
+The transform is raised to the power of the number of steps, which multiplies its error. That error is about
+the precision of a float, 2e-16.
+"""
 ORDERS: Final = np.geomspace(1e-5, 1e3, 49)
 """The exponents that are tried in the Chernoff bound on the privacy loss of a whole run."""
 
@@ -115,6 +121,9 @@ def _composed_epsilon(
     upper = np.clip(excess / -np.expm1((below - above) * spacing), 0, masses)
     points, weights = np.concatenate([below, above]), np.concatenate([masses - upper, upper])
     least, most = _loss_range(weights, points * spacing, steps, tail)
+    left = delta - steps * ROUNDING_PER_STEP
+    if left <= 0:
+        return most  # The transform cannot resolve so small a δ. The Chernoff bound is looser, but valid.
     first = math.floor(least / spacing)
     size = fft.next_fast_len(math.ceil(most / spacing) - first + 1, real=True)
     one_step = np.bincount(points.astype(np.int64) % size, weights, size)
@@ -123,7 +132,7 @@ def _composed_epsilon(
 
     def excess_delta(epsilon: float) -> float:
         beyond = losses > epsilon
-        return float(-(total[beyond] * np.expm1(epsilon - losses[beyond])).sum() - delta)
+        return float(-(total[beyond] * np.expm1(epsilon - losses[beyond])).sum() - left)
 
     return (
         float(optimize.brentq(excess_delta, 0, losses[-1], xtol=1e-4)) + 1e-4 if excess_delta(0) > 0 else 0.0

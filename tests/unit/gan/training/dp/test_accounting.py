@@ -15,17 +15,27 @@ MECHANISM = Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-3)
 
 def test_a_step_samples_at_most_half_of_the_records():
     assert accounting.sample_rate(batch=8, records=16) == 0.5
-    with pytest.raises(PrivacyError, match="15 of the 16 that a batch of 8 needs"):
+    with pytest.raises(PrivacyError, match="15 of the 16 that a batch of 8 needs") as caught:
         accounting.sample_rate(batch=8, records=15)
+    assert (caught.value.expected, caught.value.got) == ("at least 16 for a batch of 8", "15")
+    assert caught.value.hint == "use more data or a smaller batch"
 
 
 def test_delta_must_be_below_the_share_of_one_record():
     accounting.check_delta(1 / 128, records=127)
-    with pytest.raises(PrivacyError, match="below 1/128"):
+    with pytest.raises(PrivacyError, match="below 1/128") as caught:
         accounting.check_delta(1 / 128, records=128)
+    assert (caught.value.expected, caught.value.got) == ("below 1/128, the number of records", "0.0078125")
 
 
-@pytest.mark.parametrize("paid, at_most, expected", [(0, 4, 0), (1, 4, 1), (3, 4, 3), (2, 8, 2), (4, 4, 4)])
+def test_a_delta_too_small_to_compute_with_is_refused():
+    with pytest.raises(PrivacyError, match=r"cannot be computed at δ = 1e-20 .*; raise --dp-delta$"):
+        spending(Mechanism(noise_multiplier=4.0, sample_rate=0.1, delta=1e-20), 1)
+
+
+@pytest.mark.parametrize(
+    "paid, at_most, expected", [(0, 4, 0), (1, 4, 1), (3, 4, 3), (1, 3, 1), (2, 8, 2), (4, 4, 4)]
+)
 def test_a_budget_pays_for_exactly_the_steps_that_cost_no_more(paid, at_most, expected):
     assert (
         accounting.steps_within(MECHANISM, epsilon=spending(MECHANISM, paid).prv, at_most=at_most) == expected
@@ -65,7 +75,13 @@ def test_a_single_release_costs_nothing_only_if_delta_covers_it():
 
 def test_a_budget_that_no_noise_meets_is_refused():
     config = PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=1e-4, delta=1e-9)
-    with pytest.raises(PrivacyError, match="no noise level meets the privacy budget"):
+    with pytest.raises(
+        PrivacyError, match=r"no noise level meets the privacy budget.*; raise --dp-epsilon$"
+    ) as caught:
         accounting.least_noise(config, rate=0.1, steps=10)
-    with pytest.raises(PrivacyError, match="above the limit of 1000"):
+    assert caught.value.got == str(caught.value.__cause__)
+
+
+def test_a_single_release_that_needs_more_than_the_most_noise_is_refused():
+    with pytest.raises(PrivacyError, match=r"above the limit of 1000; raise --dp-epsilon$"):
         accounting.single_release_noise(epsilon=1e-4, delta=1e-9)
