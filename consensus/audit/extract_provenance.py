@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from ..base.errors import DecodeError
 from ..enums_and_permissions import Kind, StageType
 from ..image_records import Record
 from ..params import Genesis, read_known_genesis
@@ -174,6 +175,8 @@ def read_provenance(evidence: Evidence) -> Provenance:
     header = statement.header
     if header.batch is None:
         raise ValueError("evidence: expected one that was verified, got one about no batch")
+    if (last := max((proof.block for proof in evidence.statements), default=0)) >= len(evidence.blocks):
+        raise DecodeError("statement block", expected=f"below {len(evidence.blocks)}", got=last)
     entry = None if evidence.batch_entry.value is None else StageEntry.decode(evidence.batch_entry.value)
     attesting = tuple(dict.fromkeys(_attestations(evidence)))
     related = (*_related_statements(evidence), *evidence.later)
