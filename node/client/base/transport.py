@@ -28,13 +28,13 @@ PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 class HttpResponse:
     """An HTTP response: its status and headers, and its body as a stream."""
 
-    def __init__(self, connection: _HttpConnection, response: h11.Response) -> None:
+    def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
         """Wrap a received status line and headers. Header names are stored in title case, as in `Retry-After`."""
         self.status: int = response.status_code
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
         }
-        self._connection = connection
+        self._connection = line
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the response's body in pieces. Raise OSError or `h11.ProtocolError` if the body is cut off."""
