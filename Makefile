@@ -49,7 +49,7 @@ help: ## list the targets
 demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine (at most 2 minutes)
 	@$(BIN)/facechain demo $(ARGS)
 
-test: $(VENV)/.dev ## all tests, on all cores (10 to 15 minutes on two)
+test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
 	@marks='not gpu'; \
 	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
