@@ -35,6 +35,7 @@ from ..training.muon_optimizer import MuonAndAdam
 from ..training.starting_weights import StartingWeights
 from ..training.step import Trainer, derive
 from .codes import FaceCodes
+from .views import random_view
 
 NEW_EVERY: Final = 4
 """One in this many images of a batch shows a new person."""
@@ -46,19 +47,11 @@ WARM_STEPS: Final = 40
 """The learning rates rise over this many steps. So does the weight of a new discriminator's judgement, afterwards."""
 MUON_RATE: Final = 10.0
 """Muon's learning rate as a multiple of Adam's."""
-CUT_PIXELS: Final = 8
-"""The judging networks see an image without this many rows and columns, taken at random from its sides.
-
-Otherwise the generator learns patterns that fool them at one position only.
-"""
-WEIGHTS: Final = {
-    "pixels": 10.0,
-    "features": 1.5,
-    "shared": 4.0,
-    "identity": 2.0,
-    "critic": 0.25,
-    "grid": 4.0,
-}
+JUDGED_SIDE_MIN: Final = 76
+"""The smallest part of an image that the discriminator sees, in pixels a side."""
+RECOGNIZED_SIDE_MIN: Final = 112
+"""The same for the recogniser, which needs the whole face."""
+WEIGHTS: Final = {"pixels": 3.0, "features": 0.5, "shared": 1.6, "identity": 1.0, "critic": 0.25, "grid": 2.0}
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
@@ -145,25 +138,29 @@ class PortraitTrainer(Trainer):
         strangers = codes[:new].copy()
         strangers[:, : REQUESTED.start] = rng.standard_normal((new, REQUESTED.start))
         codes = np.concatenate([codes, strangers])
-        top, left = rng.integers(CUT_PIXELS + 1, size=2)
-        cut = (..., slice(top, top + SIDE - CUT_PIXELS), slice(left, left + SIDE - CUT_PIXELS))
+        view, face = (random_view(rng, smallest=side) for side in (JUDGED_SIDE_MIN, RECOGNIZED_SIDE_MIN))
         judge = cast("PortraitDiscriminator", self.discriminator).judge
         with self.device.autocast():
             drawn = self.generator(self._tensor(codes))
             fake, real = self._evenly_lit(drawn, codes), self._evenly_lit(real, codes[:-new])
-            (fake_scores, fake_layers), (real_scores, real_layers) = judge(fake[cut]), judge(real[cut])
+            (fake_scores, fake_layers), (real_scores, real_layers) = (
+                judge(view.of(fake)),
+                judge(view.of(real)),
+            )
             recognized = slice(-new - (new + 1) // 2, None)
-            embeddings = self._recognizer(drawn[recognized][cut]).float()
+            embeddings = self._recognizer(face.of(drawn[recognized])).float()
         margins = [
             torch.cat([one, one[:new]]) - two for one, two in zip(real_scores, fake_scores, strict=True)
         ]
         self._sums["d_real"] += sum(scores.detach().mean() for scores in real_scores)
         self._sums["d_fake"] += sum(scores.detach().mean() for scores in fake_scores)
+        focus = view.of(_FOCUS[None, None]).to(fake.device)
         wanted = self._tensor(self._faces.embeddings(codes[recognized]))
         return {
             "pixels": _pixel_loss(fake[:-new], real),
             "features": feature_distances(
-                [_focused(layer[:-new]) for layer in fake_layers], list(map(_focused, real_layers))
+                [_focused(layer[:-new], focus) for layer in fake_layers],
+                [_focused(layer, focus) for layer in real_layers],
             ).sum(),
             "shared": sum(
                 _shared_error(one[:-new], two) for one, two in zip(fake_layers, real_layers, strict=True)
@@ -204,9 +201,9 @@ class PortraitTrainer(Trainer):
             optimizers.muon.load_state_dict(state_tensors(state, name))
 
 
-def _focused(maps: Tensor) -> Tensor:
-    """Weigh feature maps by `_FOCUS`, squared. Around the face, matching features on average would draw a fixed texture."""
-    return maps * functional.adaptive_avg_pool2d(_FOCUS.to(maps.device)[None] ** 2, maps.shape[-1])
+def _focused(maps: Tensor, focus: Tensor) -> Tensor:
+    """Weigh feature maps by `focus`, squared. Around the face, matching features on average would draw a fixed texture."""
+    return maps * functional.adaptive_avg_pool2d(focus**2, maps.shape[-1])
 
 
 def _shared_error(fake: Tensor, real: Tensor) -> Tensor:
