@@ -30,10 +30,10 @@ def closed_hub(tmp_path, monkeypatch, caplog):
         yield
 
 
-@pytest.mark.parametrize("module", [dinov2, resnet_weights])
-def test_a_download_is_not_retried(module, caplog):
+@pytest.mark.parametrize("download", [dinov2._download, resnet_weights.WEIGHTS.download])
+def test_a_download_is_not_retried(download, caplog):
     with pytest.raises(CheckpointError, match=r"cannot download .*refused"):
-        module._download()
+        download()
     assert "Retrying" not in caplog.text
 
 
@@ -42,4 +42,4 @@ def test_cached_weights_need_no_connection(tmp_path):
     file = folder / "snapshots" / resnet_weights.REVISION / resnet_weights.FILE
     file.parent.mkdir(parents=True)
     file.touch()
-    assert resnet_weights._download() == file
+    assert resnet_weights.WEIGHTS.download() == file

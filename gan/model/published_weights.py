@@ -1,0 +1,62 @@
+"""Downloads and verifies the weights of a pretrained network from huggingface.co."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from safetensors.torch import load_file
+from torch import Tensor
+
+from ...media.files.hub_download import download_once
+from ...media.system.install_hints import install_hint
+from ..errors import CheckpointError, MissingPackageError
+
+FILE: Final = "model.safetensors"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PublishedWeights:
+    """The file `FILE` of a repository at one commit."""
+
+    network: str
+    """What messages call the network."""
+    repository: str
+    revision: str
+    sha256: str
+    by_hand: str
+    """Tells the user how to supply the file without a download."""
+
+    def load(self, path: Path | None) -> dict[str, Tensor]:
+        """Load the weights from `path`. With None, they come from huggingface.co or its local cache.
+
+        Raises:
+            MissingPackageError: no file is named, and nothing is installed to download it with.
+            CheckpointError: the download failed, or the file has the wrong hash.
+        """
+        path = path or self.download()
+        with path.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        if digest != self.sha256:
+            raise CheckpointError(
+                f"{path} is not {FILE} of {self.repository}: its SHA-256 is {digest}, not {self.sha256}"
+            ).with_values(expected=self.sha256, got=digest)
+        return load_file(path)
+
+    def download(self) -> Path:
+        """Return the cached file, and download it first if there is none. The errors are those of `load`."""
+        try:
+            return download_once(self.repository, FILE, revision=self.revision)
+        except ImportError as error:
+            raise MissingPackageError(
+                f"cannot download {self.network} without the package huggingface-hub ({error})",
+                hint=f"{self.by_hand}, or {install_hint('pretrained')}",
+            ).with_values(expected="the package huggingface-hub", got=str(error)) from error
+        except (
+            Exception
+        ) as error:  # errors pass through from its HTTP library, which changes between releases
+            raise CheckpointError(
+                f"cannot download {self.network}: {error!s:.300}", hint=self.by_hand
+            ).with_values(got=str(error)) from error
