@@ -20,6 +20,7 @@ from .config import BASE_RESOLUTION, DiscriminatorConfig, GeneratorConfig
 from .layers import RGB, SelfAttention, halvings, zeroed
 from .perceptual_discriminator import FeatureCritic
 from .portrait_code import ATTRIBUTES, COLUMNS, DIMENSION, REQUESTED
+from .vision_transformer import INPUT_SIDE, TokenCritic
 
 LEAK: Final = 0.25
 INPUTS: Final = DIMENSION + len(ATTRIBUTES["age"]) - 1
@@ -111,23 +112,26 @@ class PortraitGenerator(nn.Module):
 
 
 class PortraitDiscriminator(nn.Module):
-    """Scores the parts of an image by their pixels, and by their features in a frozen ImageNet network.
+    """Scores the parts of an image by their pixels, and by their features in two frozen ImageNet networks.
+
+    Training calls `judge` and `on_tokens` with different views of the images.
 
     Raises:
-        MissingPackageError: the ImageNet network is not installed.
+        MissingPackageError: one of the ImageNet networks is not installed.
+        CheckpointError: the vision transformer cannot be downloaded.
     """
 
     def __init__(self, config: DiscriminatorConfig) -> None:
         super().__init__()
         self.config = config
-        self.on_features = FeatureCritic()
+        self.on_features, self.on_tokens = FeatureCritic(), TokenCritic()
         self.body = nn.ModuleList(halvings(RGB, *config.widths))
         self.heads = nn.ModuleList(nn.Conv2d(width, 1, 1) for width in config.widths[-_SCORED_LAYERS:])
 
     def judge(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
-        """Return a map of scores from each head, positive for real, and the feature maps of the ImageNet network.
+        """Return a map of scores from each head on pixels or EfficientNet, and EfficientNet's feature maps.
 
-        The images may lack a few rows and columns.
+        Scores are positive for real. The images may lack a few rows and columns.
         """
         scores, features = self.on_features(images)
         blurred = functional.interpolate(functional.avg_pool2d(images, 4), images.shape[2:], mode="bilinear")
@@ -142,4 +146,6 @@ class PortraitDiscriminator(nn.Module):
 
     def forward(self, images: Tensor) -> Tensor:
         """Return one score for each image: the sum of its mean scores."""
-        return torch.stack([part.mean(dim=(1, 2, 3)) for part in self.judge(images)[0]]).sum(dim=0)
+        tokens = self.on_tokens.tokens(functional.interpolate(images, INPUT_SIDE, mode="bicubic"))
+        scores = [*self.judge(images)[0], *self.on_tokens(tokens)]
+        return torch.stack([part.mean(dim=(1, 2, 3)) for part in scores]).sum(dim=0)

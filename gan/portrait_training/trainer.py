@@ -1,16 +1,18 @@
 """One training step of a portrait generator.
 
 Three quarters of a batch are training faces, which the generator redraws from their codes. They are compared with the
-photographs by their pixels and by their features in an ImageNet network. The others are new people in new scenes. A
-discriminator judges both kinds. dlib's recogniser must find in an image the person that its code asks for, whatever the
-scene is, which keeps the person out of the scene and different people apart.
+photographs by their pixels and by their features in two ImageNet networks. The others are new people in new scenes. A
+discriminator judges both kinds: their details through EfficientNet, and the whole through a vision transformer. dlib's
+recogniser must find in an image the person that its code asks for, whatever the scene is, which keeps the person out
+of the scene and different people apart.
 
-A run from random weights begins with the pixels alone, at about half the cost.
+A run from random weights begins with the pixels alone, at a fraction of the cost.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Mapping, Sequence
 from typing import Final, cast
 
 import numpy as np
@@ -27,15 +29,19 @@ from ..model.checkpoints import state_tensors
 from ..model.config import TrainingConfig
 from ..model.face_embedding import FaceEmbedding
 from ..model.losses import feature_distances, fooling_loss, grid_pattern, judging_loss, weighted_sum
-from ..model.portrait_code import COLUMNS, REQUESTED, SIDE
+from ..model.portrait_code import COLUMNS, REQUESTED
 from ..model.portrait_networks import PortraitDiscriminator
 from ..model.schedule import settings_at
+from ..model.vision_transformer import INPUT_SIDE
 from ..training.distributed import ALONE, ProcessGroup
+from ..training.frechet_loss import COVARIANCE_IMAGES
 from ..training.muon_optimizer import MuonAndAdam
 from ..training.starting_weights import StartingWeights
 from ..training.step import Trainer, derive
 from .codes import FaceCodes
-from .views import random_view
+from .losses import FOCUS, colour_loss, focused, pixel_loss, shared_error, without_outliers
+from .variety import VarietyLoss, pooled
+from .views import View, random_view
 
 NEW_EVERY: Final = 4
 """One in this many images of a batch shows a new person."""
@@ -48,15 +54,27 @@ WARM_STEPS: Final = 40
 MUON_RATE: Final = 10.0
 """Muon's learning rate as a multiple of Adam's."""
 JUDGED_SIDE_MIN: Final = 76
-"""The smallest part of an image that the discriminator sees, in pixels a side."""
+"""The smallest part of an image that the discriminator's convolutional networks see, in pixels a side."""
+WHOLE_SIDE_MIN: Final = 104
+"""The same for its vision transformer."""
 RECOGNIZED_SIDE_MIN: Final = 112
 """The same for the recogniser, which needs the whole face."""
-WEIGHTS: Final = {"pixels": 3.0, "features": 0.5, "shared": 1.6, "identity": 1.0, "critic": 0.25, "grid": 2.0}
+CALIBRATION_IMAGES: Final = 64
+MEASURED_IMAGES: Final = 2_000
+"""The number of photographs whose variety the portraits must match."""
+CRITIC_WEIGHTS: Final = {"critic": 0.12, "token_critic": 0.3}
+WEIGHTS: Final = {
+    "pixels": 5.0,
+    "colours": 300.0,
+    "features": 0.6,
+    "tokens": 1.0,
+    "shared": 1.6,
+    "variety": 12.0,
+    "identity": 2.0,
+    "grid": 2.0,
+}
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
-_DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
-_FOCUS: Final = 0.5 + 1.5 * torch.exp(-((((_DOWN - 0.52) / 0.36) ** 2 + ((_ACROSS - 0.5) / 0.3) ** 2) ** 2))
-"""The weight of each pixel's error. It is high from the brows to the mouth, which a code describes best."""
 
 
 class PortraitTrainer(Trainer):
@@ -64,7 +82,8 @@ class PortraitTrainer(Trainer):
 
     Raises:
         ConfigError: the batch cannot be divided, or `compiled` is set.
-        MissingPackageError: one of the two pretrained networks is not installed.
+        MissingPackageError: one of the pretrained networks is not installed.
+        CheckpointError: the vision transformer cannot be downloaded.
     """
 
     def __init__(
@@ -87,7 +106,8 @@ class PortraitTrainer(Trainer):
         self._optimizers: list[MuonAndAdam] = []
         super().__init__(config, images, device, group=group)
         self._faces, self._chances = faces, _chances(faces.codes)
-        self._has_new_judge = True
+        self._judge, self._has_new_judge = cast("PortraitDiscriminator", self.discriminator), True
+        self._variety: VarietyLoss | None = None
         self._recognizer = FaceEmbedding().to(device.torch_device)
         self._sketch_steps = (
             0 if config.start_sha256 else min(SKETCH_IMAGES // config.batch, config.steps // 4)
@@ -113,13 +133,14 @@ class PortraitTrainer(Trainer):
             real, codes = self._draw_faces(count, rng)
             with self.device.autocast():
                 fake = self.generator(self._tensor(codes))
-            loss = WEIGHTS["pixels"] * _pixel_loss(*(self._evenly_lit(side, codes) for side in (fake, real)))
+            loss = WEIGHTS["pixels"] * pixel_loss(*(self._evenly_lit(side, codes) for side in (fake, real)))
             drawing.backward(loss, group=self.group)
             share *= SKETCH_RATE
         else:
             losses, margins = self._losses(count, rng)
             trust = min(1.0, max(0.0, judged_steps / WARM_STEPS - 1)) if self._has_new_judge else 1.0
-            loss = weighted_sum(losses, WEIGHTS | {"critic": trust * WEIGHTS["critic"]})
+            trusted = {name: trust * weight for name, weight in CRITIC_WEIGHTS.items()}
+            loss = weighted_sum(losses, WEIGHTS | trusted)
             drawing.backward(loss, retain_graph=True, group=self.group)
             judging.backward(judged := judging_loss(margins), group=self.group)
             judging.step(share * min(1.0, (judged_steps + 1) / WARM_STEPS))
@@ -138,37 +159,88 @@ class PortraitTrainer(Trainer):
         strangers = codes[:new].copy()
         strangers[:, : REQUESTED.start] = rng.standard_normal((new, REQUESTED.start))
         codes = np.concatenate([codes, strangers])
-        view, face = (random_view(rng, smallest=side) for side in (JUDGED_SIDE_MIN, RECOGNIZED_SIDE_MIN))
-        judge = cast("PortraitDiscriminator", self.discriminator).judge
+        recognized = slice(-new - (new + 1) // 2, None)
         with self.device.autocast():
             drawn = self.generator(self._tensor(codes))
-            fake, real = self._evenly_lit(drawn, codes), self._evenly_lit(real, codes[:-new])
-            (fake_scores, fake_layers), (real_scores, real_layers) = (
-                judge(view.of(fake)),
-                judge(view.of(real)),
-            )
-            recognized = slice(-new - (new + 1) // 2, None)
-            embeddings = self._recognizer(face.of(drawn[recognized])).float()
-        margins = [
-            torch.cat([one, one[:new]]) - two for one, two in zip(real_scores, fake_scores, strict=True)
-        ]
-        self._sums["d_real"] += sum(scores.detach().mean() for scores in real_scores)
-        self._sums["d_fake"] += sum(scores.detach().mean() for scores in fake_scores)
-        focus = view.of(_FOCUS[None, None]).to(fake.device)
+            face = random_view(rng, smallest=RECOGNIZED_SIDE_MIN).of(drawn[recognized])
+            embeddings = self._recognizer(face).float()
+        fake, real = self._evenly_lit(drawn, codes), self._evenly_lit(real, codes[:-new])
+        of_details, detail_margins = self._detail_losses(fake, real, rng)
+        of_whole, whole_margins = self._whole_losses(fake, real, rng)
         wanted = self._tensor(self._faces.embeddings(codes[recognized]))
-        return {
-            "pixels": _pixel_loss(fake[:-new], real),
-            "features": feature_distances(
-                [_focused(layer[:-new], focus) for layer in fake_layers],
-                [_focused(layer, focus) for layer in real_layers],
-            ).sum(),
-            "shared": sum(
-                _shared_error(one[:-new], two) for one, two in zip(fake_layers, real_layers, strict=True)
-            ),
+        losses = {
+            "pixels": pixel_loss(fake[:-new], real),
+            "colours": colour_loss(fake[:-new], real),
             "grid": grid_pattern(fake, 4),
             "identity": (embeddings - wanted).norm(dim=1).mean(),
+        }
+        return losses | of_details | of_whole, detail_margins + whole_margins
+
+    def _detail_losses(
+        self, fake: Tensor, real: Tensor, rng: np.random.Generator
+    ) -> tuple[dict[str, Tensor], list[Tensor]]:
+        """Return the part of `_losses` that comes from the convolutional networks. `fake` begins with `real`, redrawn."""
+        view = random_view(rng, smallest=JUDGED_SIDE_MIN)
+        with self.device.autocast():
+            fake_scores, fake_layers = self._judge.judge(view.of(fake))
+            real_scores, real_layers = self._judge.judge(view.of(real))
+        margins = self._margins(fake=fake_scores, real=real_scores)
+        redrawn = [layer[: len(real)] for layer in fake_layers]
+        focus = view.of(FOCUS[None, None]).to(fake.device)
+        return {
+            "features": feature_distances(
+                [focused(layer, focus) for layer in redrawn],
+                [focused(layer, focus) for layer in real_layers],
+            ).sum(),
+            "shared": torch.stack(list(map(shared_error, redrawn, real_layers))).sum(),
             "critic": fooling_loss(margins),
         }, margins
+
+    def _whole_losses(
+        self, fake: Tensor, real: Tensor, rng: np.random.Generator
+    ) -> tuple[dict[str, Tensor], list[Tensor]]:
+        """Return the part of `_losses` that comes from the vision transformer."""
+        self._variety = self._variety or self._measure_variety()
+        views, critic = [random_view(rng, smallest=WHOLE_SIDE_MIN) for _ in fake], self._judge.on_tokens
+        shown = _each_viewed(fake, views)
+        shown.register_hook(without_outliers)  # type: ignore[no-untyped-call]
+        with self.device.autocast():
+            fake_tokens, real_tokens = critic.tokens(shown), critic.tokens(_each_viewed(real, views))
+            margins = self._margins(fake=critic(fake_tokens), real=critic(real_tokens))
+        return {
+            "tokens": functional.mse_loss(fake_tokens[:, : len(real), 1:], real_tokens[:, :, 1:]),
+            "variety": self._variety(pooled(fake_tokens), self.group),
+            "token_critic": fooling_loss(margins),
+        }, margins
+
+    def _margins(self, *, fake: list[Tensor], real: list[Tensor]) -> list[Tensor]:
+        """Subtract each head's scores. A new person is compared with the photograph whose attributes it took."""
+        self._sums["d_real"] += sum(scores.detach().mean() for scores in real)
+        self._sums["d_fake"] += sum(scores.detach().mean() for scores in fake)
+        return [torch.cat([one, one])[: len(two)] - two for one, two in zip(real, fake, strict=True)]
+
+    @torch.no_grad()
+    def _measure_variety(self) -> VarietyLoss:
+        """Measure the tokens of photographs and of redrawn faces, before the first judged step. All processes agree."""
+        rng, critic = np.random.default_rng(derive(self.config.seed, "variety", 0)), self._judge.on_tokens
+
+        def sample(count: int, *, is_redrawn: bool) -> Tensor:
+            images, codes = self._draw_faces(count, rng)
+            images = self.generator(self._tensor(codes)) if is_redrawn else images
+            views = [random_view(rng, smallest=WHOLE_SIDE_MIN) for _ in codes]
+            return _each_viewed(self._evenly_lit(images, codes), views)
+
+        def vectors(count: int, *, is_redrawn: bool) -> Tensor:
+            batches = math.ceil(min(count, len(self._images)) / self.config.batch)
+            samples = (sample(self.config.batch, is_redrawn=is_redrawn) for _ in range(batches))
+            return torch.cat([pooled(critic.tokens(images)) for images in samples])
+
+        if self._has_new_judge:
+            critic.calibrate(sample(min(CALIBRATION_IMAGES, len(self._images)), is_redrawn=False))
+        return VarietyLoss.of(
+            real=vectors(MEASURED_IMAGES, is_redrawn=False),
+            generated=vectors(COVARIANCE_IMAGES, is_redrawn=True),
+        )
 
     def _draw_faces(self, count: int, rng: np.random.Generator) -> tuple[Tensor, Floats]:
         """Return random training faces in [-1, 1], some of them mirrored, and their codes."""
@@ -192,38 +264,21 @@ class PortraitTrainer(Trainer):
     def state(self) -> dict[str, object]:
         drawing, judging = self._optimizers
         muons = {"g_muon": drawing.muon.state_dict(), "d_muon": judging.muon.state_dict()}
-        return super().state() | muons | {"has_new_judge": self._has_new_judge}
+        variety = self._variety.state() if self._variety else {}
+        return super().state() | muons | variety | {"has_new_judge": self._has_new_judge}
 
     def restore(self, state: Mapping[str, object]) -> None:
         super().restore(state)
         self._has_new_judge = bool(state.get("has_new_judge"))
+        self._variety = VarietyLoss.restored(state, self.device.torch_device)
         for name, optimizers in zip(("g_muon", "d_muon"), self._optimizers, strict=True):
             optimizers.muon.load_state_dict(state_tensors(state, name))
 
 
-def _focused(maps: Tensor, focus: Tensor) -> Tensor:
-    """Weigh feature maps by `focus`, squared. Around the face, matching features on average would draw a fixed texture."""
-    return maps * functional.adaptive_avg_pool2d(focus**2, maps.shape[-1])
-
-
-def _shared_error(fake: Tensor, real: Tensor) -> Tensor:
-    """Return the square of the error that all redrawn faces share, relative to the variance of the real features.
-
-    A code says little about ears, hair and clothes. The discriminator judges each image alone, so without this loss the
-    generator draws the same ones into every image. Only errors of different images are multiplied. That leaves
-    variation free, which the square of the mean error would punish.
-    """
-    errors, pairs = fake - real.detach(), len(fake) * (len(fake) - 1)
-    products = errors.sum(dim=0).square() - errors.square().sum(dim=0)
-    return products.mean() / pairs / (real.detach().var(dim=0).mean() + 1e-6)
-
-
-def _pixel_loss(fake: Tensor, real: Tensor) -> Tensor:
-    """Return the mean error, mostly at a quarter of the resolution, since a code says little about finer detail."""
-    error = (fake - real) * _FOCUS.to(fake.device)
-    coarse = functional.avg_pool2d(error, 4)
-    edges = coarse.diff(dim=2).abs().mean() + coarse.diff(dim=3).abs().mean()
-    return 0.3 * error.abs().mean() + 0.4 * coarse.abs().mean() + 0.3 * edges
+def _each_viewed(images: Tensor, views: Sequence[View]) -> Tensor:
+    """Show each image to the vision transformer in the view of the same index. There may be more views than images."""
+    pairs = zip(torch.split(images, 1), views, strict=False)
+    return torch.cat([view.of(image, size=INPUT_SIDE) for image, view in pairs])
 
 
 def _chances(codes: Floats) -> NDArray[np.float64]:

@@ -18,7 +18,7 @@ from torch.nn import functional
 from ..model.portrait_code import SIDE
 
 VIEW_SIDE: Final = 120
-"""Every view is scaled to this many pixels a side."""
+"""A view is scaled to this many pixels a side, unless a network needs another size."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,10 +30,10 @@ class View:
     side: int
     is_mirrored: bool
 
-    def of(self, images: Tensor) -> Tensor:
-        """Return this part of images (N, C, SIDE, SIDE), scaled to `VIEW_SIDE`. Gradients pass through."""
+    def of(self, images: Tensor, *, size: int = VIEW_SIDE) -> Tensor:
+        """Return this part of images (N, C, SIDE, SIDE), scaled to `size`. Gradients pass through."""
         part = images[..., self.top : self.top + self.side, self.left : self.left + self.side]
-        scaled = functional.interpolate(part.flip(3) if self.is_mirrored else part, VIEW_SIDE, mode="bicubic")
+        scaled = functional.interpolate(part.flip(3) if self.is_mirrored else part, size, mode="bicubic")
         return scaled.contiguous(memory_format=torch.channels_last)
 
 

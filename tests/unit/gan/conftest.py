@@ -13,6 +13,8 @@ from huggingface_hub import hf_hub_download
 from opacus.accountants.analysis import rdp
 
 from facechain.gan.device import Device, open_device
+from facechain.gan.errors import CheckpointError
+from facechain.gan.model import vision_transformer
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
 from facechain.gan.model.efficientnet_features import PooledFeatures
 from facechain.gan.model.face_embedding import FaceEmbedding
@@ -84,6 +86,15 @@ def resnet_file() -> Path:
         return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
     except OSError as error:
         pytest.skip(f"ResNet-18 cannot be downloaded: {error}")
+
+
+@pytest.fixture(scope="session")
+def transformer_file() -> Path:
+    """The weights that the portrait discriminator needs, downloaded once for a machine."""
+    try:
+        return vision_transformer.WEIGHTS.download()
+    except CheckpointError as error:
+        pytest.skip(str(error))
 
 
 @pytest.fixture

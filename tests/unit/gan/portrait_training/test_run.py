@@ -48,7 +48,7 @@ def new_run(folder, faces, labels, config=SMALL, **options):
 
 
 @pytest.fixture(scope="module")
-def trained(data, faces, labels):
+def trained(data, faces, labels, transformer_file):
     run = new_run(data.parent / "run", faces, labels)
     result = run.run()
     run.close()

@@ -1,0 +1,30 @@
+"""The losses that compare redrawn portraits with their photographs."""
+
+import pytest
+import torch
+
+from facechain.gan.portrait_training.losses import colour_loss, shared_error, without_outliers
+
+
+def features(seed):
+    return torch.randn(12, 16, 16, 16, generator=torch.Generator().manual_seed(seed))
+
+
+def test_a_detail_in_every_image_costs_its_mean_square():
+    real = features(0)
+    assert shared_error(real + 0.5, real).item() == pytest.approx(0.25, rel=0.05)
+
+
+def test_errors_that_differ_between_images_cost_nothing():
+    assert shared_error(features(1), features(0)).item() == pytest.approx(0, abs=0.02)
+
+
+def test_a_wrong_colour_costs_something_and_a_wrong_brightness_nothing():
+    real = features(0)[:, :3]
+    assert colour_loss(real + 0.3, real).item() == pytest.approx(0, abs=1e-9)
+    assert colour_loss(real + torch.tensor([0.3, 0, 0])[:, None, None], real).item() == pytest.approx(0.02)
+
+
+def test_no_image_has_a_larger_gradient_than_the_median():
+    gradients = torch.tensor([0.0, 1.0, 2.0, -3.0, 50.0])[:, None, None, None].expand(5, 3, 4, 4)
+    assert without_outliers(gradients)[:, 0, 0, 0].tolist() == pytest.approx([0, 1, 2, -2, 2])
