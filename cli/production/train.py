@@ -243,10 +243,12 @@ def _run_maker(
     options = {"config": config, "faces": faces, "device": device, "group": group, "resume": resume}
     if config.generator.family is not Family.PORTRAIT:
         return partial(TrainingRun, out, **options)  # type: ignore[arg-type]
+    from ...gan.model.vision_transformer import weights_file
     from ...gan.portrait_training.run import PortraitRun, open_labels
     from ...media.anonymization import open_detector
 
     state_to_resume(out, resume=resume)  # a wrong --out is reported before minutes of labelling
+    weights_file()  # and so is a download that fails
     with progress_bar(None, "label", quiet=not group.leads) as advance:
         labels = open_labels(
             out, data, faces, lambda: open_detector(detector).network, device=device, on_images=advance

@@ -131,7 +131,7 @@ class PortraitDiscriminator(nn.Module):
     def judge(self, images: Tensor) -> tuple[list[Tensor], list[Tensor]]:
         """Return a map of scores from each head on pixels or EfficientNet, and EfficientNet's feature maps.
 
-        Scores are positive for real. The images may lack a few rows and columns.
+        Scores are positive for real. The images may be a little smaller than the generator's.
         """
         scores, features = self.on_features(images)
         blurred = functional.interpolate(functional.avg_pool2d(images, 4), images.shape[2:], mode="bilinear")

@@ -41,12 +41,18 @@ class PublishedWeights:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
         if digest != self.sha256:
             raise CheckpointError(
-                f"{path} is not {FILE} of {self.repository}: its SHA-256 is {digest}, not {self.sha256}"
+                f"{path} is not {FILE} of {self.repository}: its SHA-256 is {digest}, not {self.sha256}",
+                hint=self.by_hand,
             ).with_values(expected=self.sha256, got=digest)
         return load_file(path)
 
     def download(self) -> Path:
-        """Return the cached file, and download it first if there is none. The errors are those of `load`."""
+        """Return the cached file, and download it first if there is none. Its hash is not checked.
+
+        Raises:
+            MissingPackageError: nothing is installed to download the file with.
+            CheckpointError: the download failed.
+        """
         try:
             return download_once(self.repository, FILE, revision=self.revision)
         except ImportError as error:

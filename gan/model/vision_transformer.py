@@ -8,13 +8,12 @@ from ImageNet's labels (Steiner et al. 2021). It shares no weights with DINOv2, 
 from __future__ import annotations
 
 import math
-from functools import cache
+from pathlib import Path
 from typing import Final, cast
 
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
-from torchvision.models.vision_transformer import EncoderBlock
 
 from .layers import activated, same_size
 from .published_weights import FILE, PublishedWeights
@@ -25,18 +24,18 @@ REPOSITORY: Final = "timm/vit_small_patch16_224.augreg_in21k_ft_in1k"
 LOCAL_FILE: Final = "vit-small-79c03c63.safetensors"
 """A file of this name in torch's cache takes the place of the download."""
 WEIGHTS: Final = PublishedWeights(
-    network="ViT-S/16",
+    network="the vision transformer of the portrait discriminator",
     repository=REPOSITORY,
     revision="7e2c55630205e1266030f18370f4c6ed1a514b52",
     sha256="79c03c635cdfd798a364a9d8c4e5c0b7255b975ea2c9616046d4f77ab01435aa",
-    by_hand=f"save {FILE} of huggingface.co/{REPOSITORY} as {cached_weights_path(LOCAL_FILE)}",
+    by_hand=f"save {FILE} of huggingface.co/{REPOSITORY} as {LOCAL_FILE} in hub/checkpoints of $TORCH_HOME (~/.cache/torch)",
 )
 INPUT_SIDE: Final = 112
 """The side of the images that portrait training shows to the network, in pixels."""
 PATCH: Final = 16
 WIDTH: Final = 384
 STAGES: Final = 4
-"""The tokens are read this many times, at equal distances."""
+"""The tokens are read this many times: after every third block."""
 _BLOCKS: Final = 12
 _ATTENTION_HEADS: Final = 6
 _NORM_EPSILON: Final = 1e-6
@@ -53,6 +52,12 @@ _TIMM_NAMES: Final = {
 """Maps torchvision's names for the layers of a block to those in the published file."""
 
 
+def weights_file() -> Path:
+    """Return the file that the user supplied, or else the downloaded one. The errors are those of `download`."""
+    local = cached_weights_path(LOCAL_FILE)
+    return local if local.exists() else WEIGHTS.download()
+
+
 class FrozenTransformer(nn.Module):
     """ViT-S/16 for square images of `side` pixels.
 
@@ -65,9 +70,10 @@ class FrozenTransformer(nn.Module):
     class_token: Tensor
 
     def __init__(self, side: int) -> None:
+        from torchvision.models.vision_transformer import EncoderBlock
+
         super().__init__()
-        local = cached_weights_path(LOCAL_FILE)
-        weights = WEIGHTS.load(local if local.exists() else None)
+        weights = WEIGHTS.load(weights_file())
         with torch.device("meta"):  # draws no random numbers, and fills no memory
             self.embed = nn.Conv2d(3, WIDTH, PATCH, PATCH)
             self.blocks = nn.ModuleList(
@@ -102,7 +108,7 @@ class FrozenTransformer(nn.Module):
 class TokenCritic(nn.Module):
     """Scores images of `INPUT_SIDE` pixels. Each stage has one head for the patches and one for the class token.
 
-    The frozen network stays out of the parameters and the checkpoints. The errors are those of `FrozenTransformer`.
+    The errors are those of `FrozenTransformer`.
     """
 
     mean: Tensor
@@ -110,7 +116,8 @@ class TokenCritic(nn.Module):
 
     def __init__(self) -> None:
         super().__init__()
-        _shared_transformer()
+        # In a tuple, the frozen network stays out of the parameters and the checkpoints.
+        self._frozen = (FrozenTransformer(INPUT_SIDE),)
         self.on_patches = nn.ModuleList(
             nn.Sequential(activated(nn.Conv2d(WIDTH, 128, 1)), same_size(128, 64), nn.Conv2d(64, 1, 1))
             for _ in range(STAGES)
@@ -124,14 +131,14 @@ class TokenCritic(nn.Module):
     @torch.no_grad()
     def calibrate(self, real: Tensor) -> None:
         """Measure the mean and the deviation of each channel on photographs, for the class token and the patches."""
-        tokens = _shared_transformer().to(real.device)(real)
+        tokens = self._frozen[0].to(real.device)(real)
         for kind, part in enumerate((tokens[:, :, :1], tokens[:, :, 1:])):
             deviation, self.mean[:, 0, kind] = torch.std_mean(part, dim=(1, 2))
             self.deviation[:, 0, kind] = deviation + _DEVIATION_FLOOR * deviation.mean(dim=1, keepdim=True)
 
     def tokens(self, images: Tensor) -> Tensor:
         """Return the tokens of `FrozenTransformer`, standardised as `calibrate` found."""
-        tokens: Tensor = _shared_transformer().to(images.device)(images)
+        tokens: Tensor = self._frozen[0].to(images.device)(images)
         kinds = torch.arange(tokens.shape[2], device=tokens.device).clamp(max=1)
         return (tokens - self.mean[:, :, kinds]) / self.deviation[:, :, kinds]
 
@@ -141,11 +148,6 @@ class TokenCritic(nn.Module):
         for stage, on_patches, on_class in zip(tokens, self.on_patches, self.on_class, strict=True):
             scores += [on_patches(_as_maps(stage[:, 1:])), on_class(stage[:, 0])[:, :, None, None]]
         return [part.float() for part in scores]
-
-
-@cache
-def _shared_transformer() -> FrozenTransformer:
-    return FrozenTransformer(INPUT_SIDE)
 
 
 def _as_maps(patches: Tensor) -> Tensor:

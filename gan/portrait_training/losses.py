@@ -26,7 +26,7 @@ def without_outliers(gradients: Tensor) -> Tensor:
 
 
 def focused(maps: Tensor, focus: Tensor) -> Tensor:
-    """Weigh feature maps by `focus`, squared. Around the face, matching features on average would draw a fixed texture."""
+    """Weigh feature maps by `focus`, squared. Outside the face, matching features on average would draw a fixed texture."""
     return maps * functional.adaptive_avg_pool2d(focus**2, maps.shape[-1])
 
 

@@ -115,7 +115,8 @@ class PortraitTrainer(Trainer):
 
     def start_from(self, start: StartingWeights | None) -> None:
         super().start_from(start)
-        self._has_new_judge = start is None or start.state is None
+        # A run that stopped in its first stage has neither measured the variety nor trained its discriminator.
+        self._has_new_judge = start is None or not VarietyLoss.is_in(start.state or {})
 
     def _make_adam(self, module: nn.Module) -> torch.optim.Adam:
         """Make the optimisers of one network. Adam is the part that the base class saves, and `state` adds Muon."""
@@ -214,14 +215,17 @@ class PortraitTrainer(Trainer):
         }, margins
 
     def _margins(self, *, fake: list[Tensor], real: list[Tensor]) -> list[Tensor]:
-        """Subtract each head's scores. A new person is compared with the photograph whose attributes it took."""
+        """Return each head's real scores minus its fake ones, and add both to the run's statistics.
+
+        A new person is compared with the photograph whose attributes it took.
+        """
         self._sums["d_real"] += sum(scores.detach().mean() for scores in real)
         self._sums["d_fake"] += sum(scores.detach().mean() for scores in fake)
         return [torch.cat([one, one])[: len(two)] - two for one, two in zip(real, fake, strict=True)]
 
     @torch.no_grad()
     def _measure_variety(self) -> VarietyLoss:
-        """Measure the tokens of photographs and of redrawn faces, before the first judged step. All processes agree."""
+        """Measure the tokens of photographs and of redrawn faces, before the first judged step."""
         rng, critic = np.random.default_rng(derive(self.config.seed, "variety", 0)), self._judge.on_tokens
 
         def sample(count: int, *, is_redrawn: bool) -> Tensor:

@@ -40,10 +40,15 @@ class VarietyLoss:
         points = goal.place(generated)
         return cls(real=goal, generated=GeneratedMoments.of(points, goal, around=points.mean(dim=0)))
 
+    @staticmethod
+    def is_in(state: Mapping[str, object]) -> bool:
+        """Return whether a training state was saved after the loss was measured."""
+        return "real_moments" in state
+
     @classmethod
     def restored(cls, state: Mapping[str, object], device: torch.device) -> Self | None:
-        """Return the loss that a training state holds, or None if it was saved before the loss was measured."""
-        if "real_moments" not in state:
+        """Return the loss that a training state holds, if any."""
+        if not cls.is_in(state):
             return None
         real, generated = (
             {name: value.to(device) for name, value in state_tensors(state, part).items()}
@@ -56,7 +61,7 @@ class VarietyLoss:
         return {"real_moments": asdict(self.real), "generated_moments": asdict(self.generated)}
 
     def __call__(self, vectors: Tensor, group: ProcessGroup) -> Tensor:
-        """Return the mean squared way that a batch's `pooled` vectors have to move, and update the running moments."""
+        """Return the mean squared distance of a batch's `pooled` vectors from their targets. Update the running moments."""
         points = self.real.place(vectors)
         with torch.no_grad():
             targets = points - GaussianTransport(self.generated, self.real).excess(points)

@@ -179,13 +179,13 @@ def report_on(
     _check_data(folder, about, named)
     share = float(about["heldout_share"])
     training, held_out = split_by_identity(named, holdout_share=share)
+    discriminator, missing = _discriminator(folder, loaded)
     on_step("generate")
     renderer = Renderer(
         open_any_generator(folder)[0] if is_portraits else loaded, seed=REPORT_SEED, device=device
     )
     generated = np.stack([pixels for _, pixels in renderer.render(range(options.generated))])
     calibration, uncalibrated = _calibration(held_out, share, options.probes)
-    discriminator, missing = _discriminator(folder, loaded)
     on_step("attacks")
     attacks = run_attacks(
         members=choose_people(training, images=options.probes),

@@ -92,7 +92,7 @@ def resnet_file() -> Path:
 def transformer_file() -> Path:
     """The weights that the portrait discriminator needs, downloaded once for a machine."""
     try:
-        return vision_transformer.WEIGHTS.download()
+        return vision_transformer.weights_file()
     except CheckpointError as error:
         pytest.skip(str(error))
 

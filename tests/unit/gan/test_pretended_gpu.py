@@ -102,6 +102,7 @@ def test_an_onnx_generator_is_evaluated_although_only_torch_can_use_the_card(dat
     assert [speed["batch"] for speed in result["speed"]] == [1, 8, 64]
 
 
+@pytest.mark.usefixtures("transformer_file")
 def test_portraits_are_labelled_trained_and_exported_on_the_card(tmp_path):
     data = write_folder(skin_coloured_faces(30), tmp_path / "faces")
     faces, config = open_dataset(data, resolution=128), replace(SMALL, total_images=8)

@@ -8,7 +8,7 @@ import pytest
 
 from facechain.gan.errors import CheckpointError
 from facechain.gan.metrics import dinov2
-from facechain.gan.model import resnet_weights
+from facechain.gan.model import resnet_weights, vision_transformer
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +30,9 @@ def closed_hub(tmp_path, monkeypatch, caplog):
         yield
 
 
-@pytest.mark.parametrize("download", [dinov2._download, resnet_weights.WEIGHTS.download])
+@pytest.mark.parametrize(
+    "download", [dinov2._download, resnet_weights.WEIGHTS.download, vision_transformer.WEIGHTS.download]
+)
 def test_a_download_is_not_retried(download, caplog):
     with pytest.raises(CheckpointError, match=r"cannot download .*refused"):
         download()

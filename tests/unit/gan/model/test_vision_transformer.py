@@ -21,11 +21,10 @@ def flower(side):
     return functional.interpolate(pixels / 127.5 - 1, side, mode="bicubic", antialias=True)
 
 
-@pytest.mark.usefixtures("transformer_file")
-@pytest.mark.parametrize(("side", "guesses"), [(224, 1), (INPUT_SIDE, 5)])
-def test_with_its_published_classifier_it_names_a_flower(side, guesses):
+@pytest.mark.parametrize("side, guesses", [(224, 1), (INPUT_SIDE, 5)])
+def test_with_its_published_classifier_it_names_a_flower(transformer_file, side, guesses):
     """It learned at 224 pixels, so it is less sure at half that size."""
-    weights = WEIGHTS.load(None)
+    weights = WEIGHTS.load(transformer_file)
     class_token = FrozenTransformer(side)(flower(side))[-1, 0, 0]
     best = functional.linear(class_token, weights["head.weight"], weights["head.bias"]).topk(guesses).indices
     assert "daisy" in [ResNet18_Weights.DEFAULT.meta["categories"][index] for index in best]

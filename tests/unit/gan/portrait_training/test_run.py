@@ -2,6 +2,7 @@
 
 import hashlib
 import shutil
+from contextlib import closing
 from dataclasses import replace
 
 import numpy as np
@@ -82,6 +83,17 @@ def test_the_command_resumes_a_stopped_run_to_the_same_file_without_a_detector(
     facts = output(capsys, "train", "--data", str(data), "--out", str(moved), "--resume", "--device", "cpu")
     assert facts["finished"]
     assert (moved / "generator.onnx").read_bytes() == trained[1].generator.read_bytes()
+
+
+def test_a_discriminator_that_never_judged_is_calibrated_by_the_next_run(faces, labels, trained, tmp_path):
+    with closing(new_run(tmp_path / "first", faces, labels)) as first:
+        first.run(stop=lambda: first.trainer.step == 1)
+    start = open_start(str(first.folder))
+    with closing(new_run(tmp_path / "next", faces, labels, start.of(SMALL), start=start)) as run:
+        critic = run.trainer.discriminator.on_tokens
+        assert not critic.mean.any()
+        run.trainer.run_step()
+        assert critic.mean.all()
 
 
 def test_the_command_trains_on_from_an_exported_file(data, labels, trained, tmp_path, capsys):
