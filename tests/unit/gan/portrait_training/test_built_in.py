@@ -14,7 +14,7 @@ from facechain.gan.training.starting_weights import open_start
 from facechain.media.anonymization.crop_geometry_and_attributes import to_pixels
 
 SEED = bytes(range(32))
-PIXELS = ["1207f04e1830f2b3", "e8751742761fb25d", "92b83bcb5c57c9e6", "026387f66fcdb3ff"]
+PIXELS = ["8f715d5c2d7db406", "06c9e9be3fc4d386", "676951e2c0bebcbb", "7ca8363aed15ab55"]
 """The beginnings of the SHA-256 of the first images' pixels. They change only with the generator's file."""
 
 
