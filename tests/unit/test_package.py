@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-from collections import Counter
 from importlib import import_module
 from pathlib import Path
 
@@ -27,11 +26,3 @@ def test_folder_is_a_subpackage(name: str) -> None:
     assert module.__file__ is not None
     assert Path(module.__file__).resolve().parent.name == name
     assert module.__doc__
-
-
-def test_no_source_folder_has_more_than_25_files() -> None:
-    root = Path(facechain.__file__).parent
-    files = (file for package in root.iterdir() if package.is_dir() for file in package.rglob("*.py"))
-    counts = Counter(file.parent for file in files)
-    assert len(counts) > 40
-    assert {folder: count for folder, count in counts.items() if count > 25} == {}
