@@ -1,4 +1,4 @@
-"""The losses that compare redrawn portraits with their photographs, and a limit on single images' gradients."""
+"""The losses on the pixels and features of portraits, and a limit on single images' gradients."""
 
 from __future__ import annotations
 
@@ -57,3 +57,10 @@ def colour_loss(fake: Tensor, real: Tensor) -> Tensor:
     """
     error = functional.avg_pool2d(fake - real, 4)
     return (error - error.mean(dim=1, keepdim=True)).square().mean()
+
+
+def fringes(images: Tensor) -> Tensor:
+    """Return for each image how much its hue and saturation change between neighbouring blocks of 2x2 pixels."""
+    colours = functional.avg_pool2d(images - images.mean(dim=1, keepdim=True), 2)
+    down, across = (colours.diff(dim=axis).abs().mean(dim=(1, 2, 3)) for axis in (2, 3))
+    return down + across

@@ -38,8 +38,8 @@ from ..training.frechet_loss import COVARIANCE_IMAGES
 from ..training.muon_optimizer import MuonAndAdam
 from ..training.starting_weights import StartingWeights
 from ..training.step import Trainer, derive
-from .codes import FaceCodes
-from .losses import FOCUS, colour_loss, focused, pixel_loss, shared_error, without_outliers
+from .codes import FaceCodes, random_codes
+from .losses import FOCUS, colour_loss, focused, fringes, pixel_loss, shared_error, without_outliers
 from .variety import VarietyLoss, pooled
 from .views import View, random_view
 
@@ -62,6 +62,8 @@ RECOGNIZED_SIDE_MIN: Final = 112
 CALIBRATION_IMAGES: Final = 64
 MEASURED_IMAGES: Final = 2_000
 """The number of photographs whose variety the portraits must match."""
+FRINGES_MAX: Final = 0.045
+"""The value of `fringes` above which a portrait counts as gaudy. About one photograph in seven is above it."""
 CRITIC_WEIGHTS: Final = {"critic": 0.12, "token_critic": 0.3}
 WEIGHTS: Final = {
     "pixels": 5.0,
@@ -72,6 +74,7 @@ WEIGHTS: Final = {
     "variety": 12.0,
     "identity": 2.0,
     "grid": 2.0,
+    "fringes": 0.1,
 }
 RARE_POWER: Final = -0.4
 """A face is drawn in proportion to this power of the size of its group by age, sex and glasses."""
@@ -173,9 +176,21 @@ class PortraitTrainer(Trainer):
             "pixels": pixel_loss(fake[:-new], real),
             "colours": colour_loss(fake[:-new], real),
             "grid": grid_pattern(fake, 4),
+            "fringes": self._fringe_loss(2 * count, rng),
             "identity": (embeddings - wanted).norm(dim=1).mean(),
         }
         return losses | of_details | of_whole, detail_margins + whole_margins
+
+    def _fringe_loss(self, count: int, rng: np.random.Generator) -> Tensor:
+        """Return the square of the share by which the gaudiest of `count` new people exceeds `FRINGES_MAX`.
+
+        A few gaudy images are a cheap way to satisfy the variety loss, and too rare for the discriminator to correct.
+        """
+        codes = self._tensor(random_codes(count, rng))
+        with self.device.autocast():
+            with torch.no_grad():
+                worst = fringes(self.generator(codes)).argmax(dim=0, keepdim=True)
+            return functional.relu(fringes(self.generator(codes[worst])) / FRINGES_MAX - 1).square().sum()
 
     def _detail_losses(
         self, fake: Tensor, real: Tensor, rng: np.random.Generator

@@ -1,9 +1,9 @@
-"""The losses that compare redrawn portraits with their photographs."""
+"""The losses on the pixels and features of portraits."""
 
 import pytest
 import torch
 
-from facechain.gan.portrait_training.losses import colour_loss, shared_error, without_outliers
+from facechain.gan.portrait_training.losses import colour_loss, fringes, shared_error, without_outliers
 
 
 def features(seed):
@@ -23,6 +23,13 @@ def test_a_wrong_colour_costs_something_and_a_wrong_brightness_nothing():
     real = features(0)[:, :3]
     assert colour_loss(real + 0.3, real).item() == pytest.approx(0, abs=1e-9)
     assert colour_loss(real + torch.tensor([0.3, 0, 0])[:, None, None], real).item() == pytest.approx(0.02)
+
+
+def test_coloured_stripes_are_fringes_but_grey_stripes_and_an_even_colour_are_not():
+    stripes = (torch.arange(16) // 2 % 2).float().expand(3, 16, 16)
+    red = torch.tensor([0.9, 0, 0])[:, None, None]
+    images = torch.stack([red * stripes, red * stripes.mT, stripes, red.expand(3, 16, 16)])
+    assert fringes(images).tolist() == pytest.approx([0.4, 0.4, 0, 0], abs=1e-6)
 
 
 def test_no_image_has_a_larger_gradient_than_the_median():
