@@ -14,7 +14,7 @@ from facechain.gan.training.starting_weights import open_start
 from facechain.media.anonymization.crop_geometry_and_attributes import to_pixels
 
 SEED = bytes(range(32))
-PIXELS = ["8f715d5c2d7db406", "06c9e9be3fc4d386", "676951e2c0bebcbb", "7ca8363aed15ab55"]
+PIXELS = ["a2a7aca670d7f5d3", "3756dd4530d91068", "05eeb0bcf853b52b", "c8beaf961543c136"]
 """The beginnings of the SHA-256 of the first images' pixels. They change only with the generator's file."""
 
 
