@@ -132,17 +132,33 @@ async def test_a_review_by_keyboard_and_mouse_is_continued_and_shown_on_the_shee
         await enlarge_on_the_sheet(page, tmp_path)
 
 
-async def draw_while_a_request_waits(page, *keys):
-    held = asyncio.Queue()
-    await page.route("**/photographs/0", held.put, times=1)
+async def intercept_saves(page):
+    """Return a list of futures. While it has one, the next save waits, and becomes that future's result.
+
+    Call this before the page loads: Chromium can miss a request that is sent right after a route is added.
+    """
+    holds = []
+
+    async def handle(route):
+        if holds and route.request.method == "PUT":
+            holds.pop().set_result(route)
+        else:
+            await route.continue_()
+
+    await page.route("**/photographs/0", handle)
+    return holds
+
+
+async def draw_while_a_save_waits(page, holds, *keys):
+    holds.append(held := asyncio.get_running_loop().create_future())
     for key in keys:
         await page.keyboard.press(key)
-    request = await held.get()
+    save = await held
     await page.mouse.move(*await on_screen(page, 100, 160))
     await page.mouse.down()
     await page.mouse.move(*await on_screen(page, 180, 200))
     await page.mouse.up()
-    await request.continue_()
+    await save.continue_()
     await press(page)
     await expect(page.locator("h1")).to_have_text("a.png")
 
@@ -154,14 +170,15 @@ async def test_late_boxes_all_faces_at_once_ages_and_other_files(tmp_path):
     async with browse() as (context, _), reviewing(tmp_path) as server:
         (tmp_path / "out" / "clip.mp4").write_bytes(b"video")
         page = await context.new_page()
+        holds = await intercept_saves(page)
         await page.goto(server.url)
         await press(page)
         await expect(page.locator("#folder")).to_contain_text("clip.mp4 is not a result")
 
-        await draw_while_a_request_waits(page, "Enter")
+        await draw_while_a_save_waits(page, holds, "Enter")
         assert (len(entry(tmp_path, "a.png")["boxes"]), entry(tmp_path, "a.png")["checked"]) == (1, False)
         await press(page, "z")
-        await draw_while_a_request_waits(page, "c", "ArrowRight")
+        await draw_while_a_save_waits(page, holds, "c", "ArrowRight")
         assert [len(entry(tmp_path, "a.png")[key]) for key in ("boxes", "filled")] == [1, 3]
 
         await press(page, "Shift+K")
