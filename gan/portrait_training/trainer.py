@@ -187,9 +187,9 @@ class PortraitTrainer(Trainer):
         A few gaudy images are a cheap way to satisfy the variety loss, and too rare for the discriminator to correct.
         """
         codes = self._tensor(random_codes(count, rng))
-        with self.device.autocast():
-            with torch.no_grad():
-                worst = fringes(self.generator(codes)).argmax(dim=0, keepdim=True)
+        with torch.no_grad(), self.device.autocast():
+            worst = fringes(self.generator(codes)).argmax(dim=0, keepdim=True)
+        with self.device.autocast():  # a new block, or autocast may reuse weights that have no gradient
             return functional.relu(fringes(self.generator(codes[worst])) / FRINGES_MAX - 1).square().sum()
 
     def _detail_losses(
