@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import torch
@@ -14,6 +15,8 @@ from ..training.frechet_loss import LEAST
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
 FOCUS: Final = 0.5 + 1.5 * torch.exp(-((((_DOWN - 0.52) / 0.36) ** 2 + ((_ACROSS - 0.5) / 0.3) ** 2) ** 2))
 """The weight of each pixel's error. It is high from the brows to the mouth, which a code describes best."""
+FRINGES_MAX: Final = 0.045
+"""The value of `fringes` above which a portrait counts as gaudy. About one photograph in seven is above it."""
 
 
 def without_outliers(gradients: Tensor) -> Tensor:
@@ -64,3 +67,14 @@ def fringes(images: Tensor) -> Tensor:
     colours = functional.avg_pool2d(images - images.mean(dim=1, keepdim=True), 2)
     down, across = (colours.diff(dim=axis).abs().mean(dim=(1, 2, 3)) for axis in (2, 3))
     return down + across
+
+
+def fringe_loss(draw: Callable[[Tensor], Tensor], codes: Tensor) -> Tensor:
+    """Draw an image for each code, and return a penalty on the one with the most fringes, if it is gaudy.
+
+    A few gaudy images are a cheap way to satisfy the variety loss, and too rare for the discriminator to correct.
+    Only the worst image is drawn with a gradient, so that many can be searched.
+    """
+    with torch.no_grad():
+        worst = fringes(draw(codes)).argmax(dim=0, keepdim=True)
+    return functional.relu(fringes(draw(codes[worst])) / FRINGES_MAX - 1).square().sum()

@@ -39,7 +39,7 @@ from ..training.muon_optimizer import MuonAndAdam
 from ..training.starting_weights import StartingWeights
 from ..training.step import Trainer, derive
 from .codes import FaceCodes, random_codes
-from .losses import FOCUS, colour_loss, focused, fringes, pixel_loss, shared_error, without_outliers
+from .losses import FOCUS, colour_loss, focused, fringe_loss, pixel_loss, shared_error, without_outliers
 from .variety import VarietyLoss, pooled
 from .views import View, random_view
 
@@ -62,8 +62,6 @@ RECOGNIZED_SIDE_MIN: Final = 112
 CALIBRATION_IMAGES: Final = 64
 MEASURED_IMAGES: Final = 2_000
 """The number of photographs whose variety the portraits must match."""
-FRINGES_MAX: Final = 0.045
-"""The value of `fringes` above which a portrait counts as gaudy. About one photograph in seven is above it."""
 CRITIC_WEIGHTS: Final = {"critic": 0.12, "token_critic": 0.3}
 WEIGHTS: Final = {
     "pixels": 5.0,
@@ -135,8 +133,7 @@ class PortraitTrainer(Trainer):
         count, judged_steps = config.batch // self.group.size, self.step - self._sketch_steps
         if judged_steps < 0:
             real, codes = self._draw_faces(count, rng)
-            with self.device.autocast():
-                fake = self.generator(self._tensor(codes))
+            fake = self._portraits(self._tensor(codes))
             loss = WEIGHTS["pixels"] * pixel_loss(*(self._evenly_lit(side, codes) for side in (fake, real)))
             drawing.backward(loss, group=self.group)
             share *= SKETCH_RATE
@@ -176,21 +173,18 @@ class PortraitTrainer(Trainer):
             "pixels": pixel_loss(fake[:-new], real),
             "colours": colour_loss(fake[:-new], real),
             "grid": grid_pattern(fake, 4),
-            "fringes": self._fringe_loss(2 * count, rng),
+            "fringes": fringe_loss(self._portraits, self._tensor(random_codes(2 * count, rng))),
             "identity": (embeddings - wanted).norm(dim=1).mean(),
         }
         return losses | of_details | of_whole, detail_margins + whole_margins
 
-    def _fringe_loss(self, count: int, rng: np.random.Generator) -> Tensor:
-        """Return the square of the share by which the gaudiest of `count` new people exceeds `FRINGES_MAX`.
+    def _portraits(self, codes: Tensor) -> Tensor:
+        """Draw one image for each code.
 
-        A few gaudy images are a cheap way to satisfy the variety loss, and too rare for the discriminator to correct.
+        Each call has its own autocast block: within one, older PyTorch reuses weights that it converted without a gradient.
         """
-        codes = self._tensor(random_codes(count, rng))
-        with torch.no_grad(), self.device.autocast():
-            worst = fringes(self.generator(codes)).argmax(dim=0, keepdim=True)
-        with self.device.autocast():  # a new block, or autocast may reuse weights that have no gradient
-            return functional.relu(fringes(self.generator(codes[worst])) / FRINGES_MAX - 1).square().sum()
+        with self.device.autocast():
+            return cast("Tensor", self.generator(codes))
 
     def _detail_losses(
         self, fake: Tensor, real: Tensor, rng: np.random.Generator

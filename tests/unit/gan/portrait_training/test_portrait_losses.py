@@ -3,7 +3,14 @@
 import pytest
 import torch
 
-from facechain.gan.portrait_training.losses import colour_loss, fringes, shared_error, without_outliers
+from facechain.gan.portrait_training.losses import (
+    FRINGES_MAX,
+    colour_loss,
+    fringe_loss,
+    fringes,
+    shared_error,
+    without_outliers,
+)
 
 
 def features(seed):
@@ -30,6 +37,19 @@ def test_coloured_stripes_are_fringes_but_grey_stripes_and_an_even_colour_are_no
     red = torch.tensor([0.9, 0, 0])[:, None, None]
     images = torch.stack([red * stripes, red * stripes.mT, stripes, red.expand(3, 16, 16)])
     assert fringes(images).tolist() == pytest.approx([0.4, 0.4, 0, 0], abs=1e-6)
+
+
+@pytest.mark.parametrize(
+    "strengths, penalty, gradients", [([0.5, 3.0, 2.0], 4, [0, 4, 0]), ([0.5, 0.9], 0, [0, 0])]
+)
+def test_only_the_gaudiest_image_is_penalised_and_only_above_the_limit(strengths, penalty, gradients):
+    stripes = torch.tensor([1.0, 0, 0])[:, None, None] * (torch.arange(16) // 2 % 2).expand(1, 3, 16, 16)
+    at_limit = stripes * FRINGES_MAX / fringes(stripes)
+    codes = torch.tensor(strengths, requires_grad=True)
+    loss = fringe_loss(lambda chosen: chosen[:, None, None, None] * at_limit, codes)
+    loss.backward()
+    assert loss.item() == pytest.approx(penalty, abs=1e-4)
+    assert codes.grad.tolist() == pytest.approx(gradients, abs=1e-4)
 
 
 def test_no_image_has_a_larger_gradient_than_the_median():
