@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from released.records import RELEASES
+from released.surface.commands import narrower
 from released.surface.declared import compare_types, read_declared
 from released.surface.losses import GROUPS
 from support.warm_start import warm_python
@@ -37,6 +38,13 @@ def test_nothing_is_gone_or_narrower(comparisons: dict[str, dict], release: str)
     assert compared["losses"] == {group: [] for group in GROUPS}
     if compared["not_compared"]:
         pytest.skip(f"not installed: {', '.join(compared['not_compared'])}")
+
+
+def test_only_the_corrected_options_may_become_repeatable() -> None:
+    once = {"required": False, "default": None, "takes": "text", "choices": [], "variables": []}
+    repeatable = {**once, "takes": "text, repeatable"}
+    assert list(narrower("--peers", once, repeatable)) == []
+    assert list(narrower("--key", once, repeatable)) == ["took text, takes text, repeatable"]
 
 
 def type_losses(recorded: dict) -> list[str]:
