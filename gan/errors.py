@@ -9,6 +9,7 @@ from ..consensus.base.exit_codes import ExitCode
 from ..media.errors import REFUSED, ExplainedError
 from ..media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
 from ..media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
+from ..media.errors import check_range as check_range  # noqa: PLC0414 - same
 
 FAILED = ExitCode.FAILED
 
@@ -56,11 +57,3 @@ class BatchFolderError(ProducerError):
 
 class ReportError(ProducerError):
     """An input file of a report is missing, damaged or belongs to another run."""
-
-
-def check_range(name: str, value: int, least: int, most: int) -> None:
-    """Raise `ConfigError` unless `least` <= `value` <= `most`. The message calls the setting `name`."""
-    if not least <= value <= most:
-        raise ConfigError(f"{name} must be from {least} to {most}, not {value}").with_values(
-            expected=f"{least}..{most}", got=str(value)
-        )

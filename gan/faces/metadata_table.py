@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from .portrait_options import PortraitOptions, portrait_request
+from ...media.portraits.labels import requested_columns as requested_columns  # noqa: PLC0414 - a released name
 
 METADATA_FILE: Final = "metadata.jsonl"
 FILE_NAME: Final = "file_name"
@@ -18,9 +18,3 @@ def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
     """Write one line of JSON for each image into `folder`."""
     with (folder / METADATA_FILE).open("w", encoding="utf-8", newline="\n") as file:
         file.writelines(json.dumps(row, separators=(",", ":")) + "\n" for row in rows)
-
-
-def requested_columns(seed: bytes, index: int, options: PortraitOptions) -> dict[str, object]:
-    """Return the number of the person in a portrait, and the attributes that the generator was asked to draw."""
-    request = portrait_request(seed, index, options)
-    return {"person": request.person, **request.attributes}
