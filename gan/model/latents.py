@@ -1,40 +1,18 @@
-"""Derive the generator's input vectors (latents) from a batch's seed, for many images at once.
-
-This is a NumPy version of `consensus.latent_vectors`, which defines them. A test checks that both agree.
-"""
+"""Reads a batch's seed from text, and derives latent vectors and further seeds from it."""
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
 from itertools import pairwise
 
-import numpy as np
-from numpy.typing import NDArray
-
 from ...consensus.base.hashing import tagged_hash
-from ...consensus.latent_vectors import OFFSET, SCALE, SEED_BYTES, UNIFORMS_PER_VALUE, latent_stream
+from ...consensus.latent_vectors import SEED_BYTES
+from ...media.portraits.codes import latent_batch as latent_batch  # noqa: PLC0414 - every generator uses it
 from ..errors import ConfigError
 
 SEED_TEXT_TAG = "facechain/seed-text/v1"
 LEAST_DISTINCT_BYTES = 20
 """A 32-byte seed with fewer distinct bytes counts as not random. Fewer than one in a million random seeds do."""
-
-
-def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.float32]:
-    """Derive from `seed` the generator's input vector for each image number in `indices`.
-
-    The result is float32 with the shape (len(indices), dimension). It matches the reference implementation,
-    `consensus.latent_vectors`, bit for bit.
-
-    Raises:
-        ValueError: the seed is not 32 bytes, or an index or the dimension is out of range.
-    """
-    streams = b"".join(latent_stream(seed, index, dimension) for index in indices)
-    uniforms = np.frombuffer(streams, dtype=">u2").astype(np.int32)
-    sums = uniforms.reshape(len(indices), dimension, UNIFORMS_PER_VALUE).sum(axis=2) - OFFSET
-    latents: NDArray[np.float32] = sums.astype(np.float32) / np.float32(SCALE)
-    return latents
 
 
 def parse_seed(text: str) -> bytes:

@@ -13,17 +13,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...media.portraits.options import ATTRIBUTES as ATTRIBUTES  # noqa: PLC0414 - a part of the code's definition
-from ...media.portraits.options import PERSON_ATTRIBUTES as PERSON_ATTRIBUTES  # noqa: PLC0414 - same
+from ...media.portraits.codes import COLUMNS, DIMENSION, PERSON, REQUESTED, SCENE
+from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
+
+__all__ = [
+    "ATTRIBUTES",
+    "COLUMNS",
+    "DIMENSION",
+    "FORMAT",
+    "PERSON",
+    "PERSON_ATTRIBUTES",
+    "REQUESTED",
+    "SCENE",
+    "SIDE",
+]
 
 FORMAT: Final = "facechain-portraits-1"
 """The `format` in the metadata of an ONNX file that takes such codes."""
 SIDE: Final = 128
 """Width and height of a portrait, in pixels."""
-
-PERSON: Final = slice(0, 96)
-SCENE: Final = slice(PERSON.stop, 122)
-REQUESTED: Final = slice(SCENE.stop, SCENE.stop + len(ATTRIBUTES))
-DIMENSION: Final = REQUESTED.stop
-COLUMNS: Final = {name: column for column, name in enumerate(ATTRIBUTES, REQUESTED.start)}
-"""The column of each attribute in a code."""

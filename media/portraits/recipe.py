@@ -1,0 +1,77 @@
+"""Reads from a verified registration what is needed to generate its portraits again."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.audit.model_terms import generation_details, has_declared_origin
+from ...consensus.statement import ABSENT, seed_commitment
+from ..errors import ConfigError, ExplainedError
+from .options import PortraitOptions
+
+if TYPE_CHECKING:
+    from ...consensus.audit.extract_provenance import Provenance
+
+PORTRAITS_SHA256: Final = bytes.fromhex("40d597bca7c3a23dba01c08144614a6441faa3c528d883af532324cfc78b6ecc")
+"""The hash of the built-in generator `portraits`. A model is recognised by it, since anybody can use the name."""
+
+
+class CannotRegenerate(ExplainedError):
+    """An image cannot be generated again, which says nothing about the image. The message gives the reason."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PortraitRecipe:
+    """The seed and the options that, with an image's generator index, determine a portrait."""
+
+    seed: bytes
+    options: PortraitOptions
+
+
+def names_portraits(provenance: Provenance) -> bool:
+    """Return whether a registration names the built-in `portraits` as its model."""
+    return provenance.model is not None and provenance.model.stage.artifact == PORTRAITS_SHA256
+
+
+def check_generated(provenance: Provenance) -> None:
+    """Raise `CannotRegenerate` unless a registration says that facechain generated its images from a seed."""
+    if has_declared_origin(provenance):
+        raise CannotRegenerate("another program made the image, and its author only declared its origin")
+    if provenance.model is None:
+        raise CannotRegenerate("the image's registration names no model")
+    if provenance.header.seed_commitment == ABSENT or not provenance.header.micro_batch:
+        raise CannotRegenerate("the image's registration names no seed")
+
+
+def checked_seed(provenance: Provenance, seed: bytes | None) -> bytes:
+    """Return `seed` if the registration's author signed its hash. Otherwise, raise `CannotRegenerate`."""
+    if seed is None or seed_commitment(seed) != provenance.header.seed_commitment:
+        raise CannotRegenerate(
+            "the seed of the batch is not published" if seed is None else "this is not the seed of the batch",
+            hint="pass the author's seed with --seed",
+        )
+    return seed
+
+
+def portrait_recipe(provenance: Provenance, seed: bytes | None) -> PortraitRecipe:
+    """Return how a registered batch of built-in portraits was generated. `seed` need not be verified.
+
+    Options are never guessed, because a node could then make an honest batch fail by leaving out a stage.
+
+    Raises:
+        CannotRegenerate: the batch has another model, or its seed or its options are unknown.
+    """
+    check_generated(provenance)
+    if not names_portraits(provenance):
+        raise CannotRegenerate("the model is not the built-in `portraits`")
+    seed, details = checked_seed(provenance, seed), generation_details(provenance)
+    if "sampling" not in details:
+        raise CannotRegenerate("the evidence does not show the options with which the batch was generated")
+    try:
+        return PortraitRecipe(seed=seed, options=PortraitOptions.from_details(details))
+    except ConfigError as error:
+        raise CannotRegenerate(
+            "this release does not know the sampling rules or options of the batch",
+            hint="a later release of facechain may be able to read them",
+        ) from error

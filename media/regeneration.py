@@ -1,0 +1,80 @@
+"""Runs the built-in generator `portraits` on an auditor's machine, to generate registered images again.
+
+Its sums are exact, so every processor gives the same pixels. The client library may not import `gan`, so this module
+reads the generator's file as data, and runs it only if it has the known hash. A node never imports this module.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Generator, Iterable
+from concurrent.futures import Future, ThreadPoolExecutor
+from functools import cache
+from importlib.resources import files
+from typing import Final, TypeVar
+
+import numpy as np
+
+from ..consensus.base.hashing import sha256
+from .anonymization.onnx_network import OnnxNetwork
+from .errors import MissingPackageError
+from .pixels.pixel_hashing import Pixels
+from .portraits.codes import portrait_codes
+from .portraits.recipe import PORTRAITS_SHA256, CannotRegenerate, PortraitRecipe
+from .system.resources import usable_cores
+
+ResultT = TypeVar("ResultT")
+
+AHEAD_PER_CORE: Final = 8
+"""How many images each core may generate before the caller takes them."""
+_HALF_RANGE: Final = np.float32(127.5)
+
+
+@cache
+def load_portraits() -> OnnxNetwork:
+    """Load the generator, once in each process. Raise `CannotRegenerate` if this installation cannot run it."""
+    try:
+        content = files("facechain").joinpath("gan/assets/portraits/generator.onnx").read_bytes()
+        if sha256(content) != PORTRAITS_SHA256:
+            raise ValueError("its file is damaged")
+        return OnnxNetwork(content, threads=1)
+    except MissingPackageError as error:
+        raise CannotRegenerate("ONNX Runtime is not installed", hint=error.hint) from error
+    except (ImportError, OSError, ValueError) as error:
+        raise CannotRegenerate(
+            f"the built-in generator cannot be loaded: {error!s:.200}", hint="install facechain again"
+        ) from error
+
+
+def render_portrait(recipe: PortraitRecipe, index: int) -> Pixels:
+    """Generate the portrait with this generator index, on the calling thread."""
+    network = load_portraits()
+    codes, _ = portrait_codes(recipe.seed, [index], recipe.options)
+    (image,) = network(**{network.inputs[0].name: codes})
+    levels = np.rint((image + np.float32(1)) * _HALF_RANGE).clip(0, 255).astype(np.uint8)
+    return Pixels.from_array(np.stack(list(levels), axis=-1))
+
+
+def render_portraits(
+    recipe: PortraitRecipe, indices: Iterable[int], finish: Callable[[Pixels], ResultT]
+) -> Generator[ResultT, None, None]:
+    """Generate portraits on all cores, and yield what `finish` makes of each, in the order of `indices`.
+
+    `finish` runs in the worker threads, so it is the place for hashing and encoding.
+
+    Raises:
+        CannotRegenerate: this installation cannot run the generator.
+    """
+    load_portraits()
+    cores = usable_cores()
+    waiting: deque[Future[ResultT]] = deque()
+    pool = ThreadPoolExecutor(cores, thread_name_prefix="regenerate")
+    try:
+        for index in indices:
+            waiting.append(pool.submit(lambda number: finish(render_portrait(recipe, number)), index))
+            if len(waiting) > AHEAD_PER_CORE * cores:
+                yield waiting.popleft().result()
+        while waiting:
+            yield waiting.popleft().result()
+    finally:
+        pool.shutdown(cancel_futures=True)
