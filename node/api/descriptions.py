@@ -76,6 +76,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "file that is refused, the request ends with the error that `PUT` would give. The files before it are kept.",
     "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use it to "
     "resume an interrupted upload.",
+    "post_download_objects": "A file that this node does not have or serve has the length 0. The response may end "
+    "early, after at least one entry: ask again for the rest.",
     "post_references": "Takes up to 64 references of at most 128 KiB. The body is a ledger key (32 bytes), its "
     "signature (64) and the entries. Each entry is a length as u32, the hash of the registered file and the "
     "reference. The signature has purpose `api` and one part: the hash of the entries, tagged "

@@ -341,6 +341,8 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_batch_clusters": record(
             batch=HEX, clusters=some(record(cluster=maybe(NUMBER), images=NUMBER, first=NUMBER))
         ),
+        "get_batch_parts": record(parts=some(HEX)),
+        "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
         "get_batch_grants": record(
             batch=HEX,
             height=NUMBER,

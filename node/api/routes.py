@@ -28,6 +28,7 @@ from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
 from .handlers import write_handlers as write
+from .handlers.bulk_downloads import post_download_objects
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
@@ -126,6 +127,18 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/batches/{id}/clusters",
         registry.get_batch_clusters,
         "How many images of a batch are in each cluster",
+        errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/parts",
+        registry.get_batch_parts,
+        "The ids of all parts of a batch in order, by the id of a part or of the group",
+        errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/withdrawals",
+        registry.get_batch_withdrawals,
+        "The indices of a batch's withdrawn and erased images",
         errors=(404,),
     ),
     _get(
@@ -369,6 +382,15 @@ ROUTES: Final[tuple[Route, ...]] = (
         answers=(OCTETS,),
         takes=(OCTETS,),
         errors=(404, 408, 413),
+    ),
+    Route(
+        method="POST",
+        path="/v1/objects/download",
+        handler=post_download_objects,
+        summary="The stored images with up to 256 file hashes (32 bytes each), each preceded by its length as u32",
+        answers=(OCTETS,),
+        takes=(OCTETS,),
+        errors=(408, 413, 415),
     ),
     Route(
         method="POST",

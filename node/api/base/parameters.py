@@ -193,3 +193,12 @@ def late_body(seconds: float) -> ApiProblem:
 def wants_bytes(request: web.Request) -> bool:
     """Return whether the request's Accept header asks for the binary encoding rather than JSON."""
     return "application/octet-stream" in request.headers.get("Accept", "")
+
+
+async def read_hashes(request: web.Request, seconds: float, most: int) -> list[bytes]:
+    """Read a binary body of 1 to `most` hashes. Raises `ApiProblem` for any other body."""
+    check_media_type(request, "application/octet-stream")
+    body = await read_body(request, seconds)
+    if len(body) % HASH_BYTES or not 0 < len(body) <= most * HASH_BYTES:
+        raise bad_request("body", expected=f"1 to {most} hashes of {HASH_BYTES} bytes", got=len(body))
+    return [body[start : start + HASH_BYTES] for start in range(0, len(body), HASH_BYTES)]

@@ -26,7 +26,9 @@ from ..views.batch_listings import (
     bulk_lookup_view,
     clusters_view,
     stages_view,
+    withdrawals_view,
 )
+from ..views.batch_parts import parts_view
 from ..views.decryption_key_grants import grants_view
 from .server_config_and_context import context_of, json_view
 
@@ -68,6 +70,18 @@ async def get_batch_clusters(request: web.Request) -> web.Response:
     """Handle `GET /v1/batches/{id}/clusters`: count a batch's images in each cluster (group of similar images)."""
     batch = path_hash(request, "id")
     return await json_view(request, lambda snapshot: clusters_view(snapshot, batch))
+
+
+async def get_batch_parts(request: web.Request) -> web.Response:
+    """Handle `GET /v1/batches/{id}/parts`: list the statements over which a batch was split."""
+    batch = path_hash(request, "id")
+    return await json_view(request, lambda snapshot: parts_view(snapshot, batch))
+
+
+async def get_batch_withdrawals(request: web.Request) -> web.Response:
+    """Handle `GET /v1/batches/{id}/withdrawals`: list a batch's withdrawn and erased images."""
+    batch = path_hash(request, "id")
+    return await json_view(request, lambda snapshot: withdrawals_view(snapshot, batch))
 
 
 async def get_batch_grants(request: web.Request) -> web.Response:

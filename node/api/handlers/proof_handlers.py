@@ -15,7 +15,7 @@ from ...proofs.proof_file_builder import ProofFiles
 from ...proofs.role_and_header_proofs import prove_role
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import bad_request, not_found
-from ..base.parameters import HASH_BYTES, check_media_type, path_hash, query_uint, read_body
+from ..base.parameters import path_hash, query_uint, read_hashes
 from .server_config_and_context import context_of
 
 HEADERS_PROVEN: Final = 500
@@ -86,13 +86,7 @@ async def get_header_proofs(request: web.Request) -> web.Response:
 async def post_evidence(request: web.Request) -> web.Response:
     """Handle `POST /v1/evidence`: return the proofs for many image hashes at once, for bulk audits."""
     context = context_of(request)
-    check_media_type(request, OCTETS)
-    body = await read_body(request, context.config.read_body_seconds)
-    if len(body) % HASH_BYTES or not 0 < len(body) <= HASHES_PROVEN_MAX * HASH_BYTES:
-        raise bad_request(
-            "body", expected=f"1 to {HASHES_PROVEN_MAX} hashes of {HASH_BYTES} bytes", got=len(body)
-        )
-    digests = [body[start : start + HASH_BYTES] for start in range(0, len(body), HASH_BYTES)]
+    digests = await read_hashes(request, context.config.read_body_seconds, HASHES_PROVEN_MAX)
     data = await context.reader.view(lambda snapshot: pack(_prove_all(snapshot, context.proofs, digests)))
     return web.Response(body=data, content_type=OCTETS)
 

@@ -7,7 +7,7 @@ training a model.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -17,8 +17,10 @@ from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
 from ....consensus.payloads import Stage
 from ....consensus.state import StageEntry
+from ....consensus.withhold_or_erase_requests import FileState
 from ...index.chain_index import Place, RecordPlace
 from ...proofs.batch_cache import CachedBatch
+from ...proofs.related_statements import RelatedStatements
 from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
@@ -185,6 +187,28 @@ def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
             {"cluster": None if name == NO_CLUSTER else name, "images": count, "first": clusters.index(name)}
             for name, count in sorted(Counter(clusters).items())
         ],
+    }
+
+
+def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
+    """Return the JSON for a batch's withdrawn and erased images, those withdrawn in an earlier batch included.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
+    """
+    _, opened = _open(snapshot, batch)
+    chain = snapshot.chain
+    states = [snapshot.files.state(chain, digest) for digest in opened.records.file_hashes()]
+
+    def indices(wanted: FileState, named: Collection[int | None]) -> list[int]:
+        return [
+            index for index, state in enumerate(states) if state is wanted or index in named or None in named
+        ]
+
+    return {
+        "batch": batch.hex(),
+        "withdrawn": indices(FileState.WITHDRAWN, RelatedStatements(chain).withdrawals(batch)),
+        "erased": indices(FileState.ERASED, chain.erasures_of(batch)),
     }
 
 

@@ -7,7 +7,7 @@ earlier audits saved. This module decides which evidence and headers to request.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -87,7 +87,7 @@ class PrefetchedVerifier:
         except DecodeError:
             return None
         own = self._anchors(claims)
-        if not claims or (self._keeper is not None and not _covers(own, claims)):
+        if not claims or (self._keeper is not None and not anchors_cover(own, claims.values())):
             return None
         found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
         has_news = self._keeper is not None and found.primary is not None and found.primary.seen != own.seen
@@ -138,11 +138,11 @@ async def judge_claims(
     claims, missing = await _fetch(client, digest, client.evidence, ready)
     own = await in_thread(_saved_anchors, claims, keeper) or TrustAnchors(network_id=trusted)
     for _ in range(TIP_TRIES if claims and keeper is not None else 0):
-        if _covers(own, claims):
+        if anchors_cover(own, claims.values()):
             break
         if keeper is not None and (genesis := _genesis_for(keeper, claims)) is not None:
             own = await keeper.follow(client, digest, genesis)
-        if own.headers is None or _covers(own, claims):
+        if own.headers is None or anchors_cover(own, claims.values()):
             break
         claims, missing = await _fetch(client, digest, client.evidence)
     if not claims and distance is None:
@@ -231,10 +231,10 @@ def genesis_of(evidence: Evidence) -> Genesis | None:
         return None
 
 
-def _covers(own: TrustAnchors, claims: Claims) -> bool:
-    """Return whether each proof in `claims` leads to a block whose header the auditor has already verified."""
+def anchors_cover(own: TrustAnchors, proofs: Iterable[Evidence]) -> bool:
+    """Return whether each proof leads to a block whose header the auditor has already verified."""
     headers = own.headers
-    return headers is not None and all(_is_on(headers, item.anchor) for item in claims.values())
+    return headers is not None and all(_is_on(headers, item.anchor) for item in proofs)
 
 
 def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:

@@ -1,0 +1,194 @@
+"""Reads a whole batch from a node that may lie, and verifies it against the chain.
+
+This module decides what to request. The checks are in `consensus.audit.batch_evidence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.audit.batch_evidence import (
+    MAX_PARTS,
+    BatchEvidence,
+    PartEvidence,
+    RegisteredBatch,
+    verify_batch,
+)
+from ....consensus.audit.judgement import Result, TrustAnchors
+from ....consensus.audit.proof_file_format import Evidence
+from ....consensus.base.errors import ConsensusError, ProofError
+from ....consensus.payloads import ImageBatch
+from ....consensus.statement import Statement, group_id
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, NotFoundError, RefusedError
+from .batch_listings import list_parts, list_withdrawals
+from .registration_evidence import TIP_TRIES, anchors_cover, genesis_of
+
+if TYPE_CHECKING:
+    from ....consensus.image_records import Records
+    from ..base.low_level_client import NodeApi
+    from .trust_store import TrustStore
+
+IMAGES_TRIED: Final = 8
+"""Most images of a part that are tried for its proof. A node lists only the oldest registrations of each."""
+
+
+class BatchPruned(RefusedError):
+    """The node has deleted blocks that are needed to read a batch."""
+
+    def __init__(self, batch: bytes) -> None:
+        super().__init__(
+            f"the node has pruned the blocks that prove batch {batch.hex()}",
+            advice="ask another node, which keeps all blocks, with --api",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _ListedPart:
+    """A part as the node lists it, with the image and the registration number by which its proof is requested."""
+
+    id: bytes
+    records: Records
+    seed: bytes | None
+    withdrawn: frozenset[int]
+    erased: frozenset[int]
+    pixel_hash: bytes
+    registration: int
+
+
+async def read_registered_batch(
+    client: NodeApi,
+    batch: bytes | Sequence[bytes],
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None = None,
+    whole: bool = False,
+    portable: bool = False,
+) -> RegisteredBatch:
+    """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
+
+    A part's id means that part alone, unless `whole` is set. With `portable`, the evidence leads to a checkpoint if
+    one covers the batch, so that others can verify it with only the genesis file. The caller must look at the
+    batch's `result`, which says whether its chain is the trusted one and whether it was withdrawn.
+
+    Raises:
+        NotFoundError: no such batch is on the node's chain.
+        BatchPruned: the node no longer has the batch's records or their proof.
+        CheckFailedError: the node's answers are false.
+    """
+    ids = await _part_ids(client, batch, whole=whole) if isinstance(batch, bytes) else tuple(batch)
+    try:
+        if len(ids) > MAX_PARTS or len(set(ids)) != len(ids):
+            raise ProofError("parts", expected=f"at most {MAX_PARTS} different ones", got=len(ids))
+        parts = [await _list_part(client, part) for part in ids]
+        evidence, own = await _evidence_at_tip(client, parts, trusted, keeper)
+        found = await in_thread(verify_batch, evidence, own)
+        if portable or (found.result is Result.UNVOUCHED and trusted is not None):
+            linked = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
+            if found.result in {linked.result, Result.UNVOUCHED}:
+                found = linked
+        if isinstance(batch, bytes):
+            _check_requested(found, batch, whole=whole)
+    except ConsensusError as error:
+        raise CheckFailedError(
+            f"the node's answer about the batch is not valid: {error.message}", advice="ask another node"
+        ) from error
+    if keeper is not None:
+        await in_thread(keeper.remember, found.seen)
+    return found
+
+
+async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[bytes, ...]:
+    try:
+        await client.statement(batch)
+    except NotFoundError:
+        whole = True
+    parts = await list_parts(client, batch) if whole else (batch,)
+    if not parts:
+        raise _not_on_chain(batch)
+    return parts
+
+
+def _not_on_chain(batch: bytes) -> NotFoundError:
+    return NotFoundError(
+        f"batch {batch.hex()} is not on the node's chain",
+        advice="check the id and the node; a new batch must wait until all its parts are in blocks",
+    )
+
+
+def _check_requested(found: RegisteredBatch, batch: bytes, *, whole: bool) -> None:
+    """Check that the node did not answer with another batch, or with less than was requested."""
+    is_part = any(part.id == batch for part in found.parts)
+    if not is_part and group_id(part.provenance.header.records_root for part in found.parts) != batch:
+        raise ProofError("batch", expected=batch.hex(), got=found.id.hex())
+    if whole and len(found.parts) != found.provenance.header.part_count:
+        raise ProofError("parts", expected=found.provenance.header.part_count, got=len(found.parts))
+
+
+async def _list_part(client: NodeApi, part: bytes) -> _ListedPart:
+    if not (await client.statement(part)).confirmations:
+        raise _not_on_chain(part)
+    try:
+        payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
+    except NotFoundError as error:
+        raise BatchPruned(part) from error
+    if not isinstance(payload, ImageBatch):
+        raise NotFoundError(f"statement {part.hex()} is not a batch of images")
+    withdrawn, erased = await list_withdrawals(client, part, payload.records)
+    for pixel_hash in islice(payload.records.pixel_hashes(), IMAGES_TRIED):
+        batches = [item.batch for item in await client.registrations(pixel_hash)]
+        if part in batches:
+            return _ListedPart(
+                id=part,
+                records=payload.records,
+                seed=payload.seed,
+                withdrawn=withdrawn,
+                erased=erased,
+                pixel_hash=pixel_hash,
+                registration=batches.index(part),
+            )
+    raise ProofError("evidence", expected=f"a proof of batch {part.hex()}", got="none")
+
+
+async def _evidence_at_tip(
+    client: NodeApi, parts: Sequence[_ListedPart], trusted: bytes | None, keeper: TrustStore | None
+) -> tuple[BatchEvidence, TrustAnchors]:
+    """Download proofs that lead to the node's newest block, and extend the auditor's headers to that block."""
+    for _ in range(TIP_TRIES):
+        evidence = await _evidence(parts, client.evidence)
+        proofs = [part.evidence for part in evidence.parts]
+        genesis = genesis_of(proofs[0])
+        if keeper is None or genesis is None or genesis.network_id != keeper.network_id:
+            return evidence, TrustAnchors(network_id=trusted)
+        own = await in_thread(keeper.own, genesis)
+        if not anchors_cover(own, proofs):
+            own = await keeper.follow(client, parts[0].pixel_hash, genesis)
+        if anchors_cover(own, proofs):
+            break
+    return evidence, own
+
+
+async def _evidence(
+    parts: Sequence[_ListedPart], download: Callable[[bytes, int], Awaitable[bytes]]
+) -> BatchEvidence:
+    found = []
+    for part in parts:
+        try:
+            proof = Evidence.decode(await download(part.pixel_hash, part.registration))
+        except NotFoundError as error:
+            raise BatchPruned(part.id) from error
+        if proof.batch.statement.id != part.id:
+            raise ProofError("batch", expected=part.id.hex(), got=proof.batch.statement.id.hex())
+        found.append(
+            PartEvidence(
+                evidence=proof,
+                records=part.records,
+                seed=part.seed,
+                withdrawn=part.withdrawn,
+                erased=part.erased,
+            )
+        )
+    return BatchEvidence(parts=tuple(found))
