@@ -17,7 +17,11 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from nacl.bindings import crypto_core_ed25519_is_valid_point, crypto_sign_open
+from nacl.bindings import (
+    crypto_core_ed25519_is_valid_point,
+    crypto_scalarmult_ed25519_noclamp,
+    crypto_sign_open,
+)
 from nacl.exceptions import BadSignatureError
 
 from .errors import ConsensusError, DecodeError
@@ -102,7 +106,14 @@ def has_prime_order(key: bytes) -> bool:
     That is the case if it is the canonical encoding of a point in the curve's prime-order subgroup. Keys that
     were generated normally always are.
     """
-    return _point_problem(key) is None and crypto_core_ed25519_is_valid_point(key)
+    if _point_problem(key) is not None or not crypto_core_ed25519_is_valid_point(key):
+        return False
+    # The libsodium in PyNaCl before 1.6.2 also passes points of order 2L, and PyNaCl can be built against a
+    # system's old libsodium. [L]A is neutral exactly when [L - 1]A = -A, which every version computes alike.
+    negated = (int.from_bytes(key, "little") ^ _SIGN_BIT).to_bytes(_POINT_BYTES, "little")
+    return (
+        crypto_scalarmult_ed25519_noclamp((GROUP_ORDER - 1).to_bytes(_POINT_BYTES, "little"), key) == negated
+    )
 
 
 def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
@@ -124,7 +135,7 @@ def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
 
 
 class LibraryMismatch(ConsensusError):
-    """The installed Ed25519 library accepts or rejects different signatures than the rest of the network does."""
+    """The installed Ed25519 library accepts or rejects other signatures or keys than the rest of the network."""
 
 
 _MIXED_KEY: Final = "7300b6da1fe6a8ad4a3fc441e3cd912c4ae13473c2ed925647c41d17d8670016"
@@ -171,18 +182,32 @@ _KNOWN_ANSWERS: Final = (
 )
 """Test vectors for `check_library`, as (description, public key, signature, whether it must verify)."""
 
+_KNOWN_ORDERS: Final = (
+    ("L", _PRIME_KEY),
+    ("2L", "85c33c2980cbd009748108486ff74a2c5f36017fd3368629470f6e53383894f3"),
+    ("4L", "08154fee6227f5e838e1c5a45aa8b736223e940eb6715aa8dd71af0d984b64e5"),
+    ("8L", "7300b6da1fe6a8ad4a3fc441e3cd912c4ae13473c2ed925647c41d17d8670016"),
+)
+"""Public keys for `check_library`, each with its order. Only the order L is prime."""
+
 
 def check_library() -> None:
-    """Run the Ed25519 library on edge-case signatures whose correct results are known.
+    """Run the Ed25519 library on edge-case signatures and keys whose correct results are known.
 
     Raises:
         LibraryMismatch: a result differs, so this node could split from the network's chain.
     """
     for what, key, signature, valid in _KNOWN_ANSWERS:
         if verify(bytes.fromhex(key), bytes.fromhex(signature), _KNOWN_MESSAGE) is not valid:
-            mistake = "rejects" if valid else "accepts"
-            raise LibraryMismatch(
-                "ed25519-library",
-                f"the Ed25519 library wrongly {mistake} a signature with {what}; install an official wheel of "
-                "PyNaCl, such as version 1.6.2",
-            )
+            raise _mismatch(f"a signature with {what}", is_valid=valid)
+    for order, key in _KNOWN_ORDERS:
+        if has_prime_order.__wrapped__(bytes.fromhex(key)) is not (order == "L"):
+            raise _mismatch(f"a key of order {order}", is_valid=order == "L")
+
+
+def _mismatch(what: str, *, is_valid: bool) -> LibraryMismatch:
+    return LibraryMismatch(
+        "ed25519-library",
+        f"the Ed25519 library wrongly {'rejects' if is_valid else 'accepts'} {what}; install an official wheel "
+        "of PyNaCl, such as version 1.6.2",
+    )

@@ -6,18 +6,18 @@ Vectors: tests/vectors/ed25519_speccheck.json, ed25519_cctv.json, ed25519_rfc803
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Any
 
 import pytest
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from nacl.bindings import crypto_core_ed25519_add
 from nacl.exceptions import BadSignatureError
 
 from facechain.consensus.base import ed25519
 from facechain.consensus.base.errors import DecodeError
-from support import vectors
+from support import reference_rules, vectors
 
 
 @dataclass(frozen=True)
@@ -27,14 +27,6 @@ class Case:
     signature: bytes
     message: bytes
     valid: bool
-
-
-def _valid(case: dict[str, Any]) -> bool:
-    if "valid" in case:
-        return bool(case["valid"])
-    # Cofactorless, with the byte checks: points may have a part of small order as long as it cancels out.
-    refused = {"low_order_A", "low_order_R", "non_canonical_A", "non_canonical_R", "low_order_residue"}
-    return refused.isdisjoint(case["flags"])
 
 
 def _cases(name: str) -> list[Case]:
@@ -47,7 +39,7 @@ def _cases(name: str) -> list[Case]:
             public_key=bytes.fromhex(case["public_key"]),
             signature=bytes.fromhex(case["signature"]),
             message=message(case["message"]),
-            valid=_valid(case),
+            valid=case["valid"],
         )
         for number, case in enumerate(vectors.load(name)["cases"])
     ]
@@ -217,3 +209,37 @@ def test_scalar_of_the_group_order_is_refused_whatever_the_library_says(
 
 def test_key_that_is_no_point_verifies_nothing() -> None:
     assert not ed25519.verify(_encoded(2), GOOD.signature, GOOD.message)
+
+
+NEUTRAL, OF_ORDER_2 = _encoded(1), _encoded(ed25519.FIELD_PRIME - 1)
+
+
+def _multiply(scalar: bytes, point: bytes) -> bytes:
+    total = NEUTRAL
+    for bit in f"{int.from_bytes(scalar, 'little'):b}":
+        total = crypto_core_ed25519_add(total, total)
+        total = crypto_core_ed25519_add(total, point) if bit == "1" else total
+    return total
+
+
+def _old_point_check(point: bytes) -> bool:
+    """The check in PyNaCl 1.6.1 and earlier, which asks only that [L]A has x = 0."""
+    return _multiply(ed25519.GROUP_ORDER.to_bytes(32, "little"), point) in {NEUTRAL, OF_ORDER_2}
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_key_order_is_judged_alike_with_old_and_new_libsodium(monkeypatch, is_old):
+    if is_old:
+        monkeypatch.setattr(ed25519, "crypto_core_ed25519_is_valid_point", _old_point_check)
+        monkeypatch.setattr(ed25519, "crypto_scalarmult_ed25519_noclamp", _multiply)
+    for case in vectors.load("key_orders")["cases"]:
+        key = bytes.fromhex(case["public_key"])
+        assert ed25519.has_prime_order.__wrapped__(key) is case["prime_order"], case
+        assert reference_rules.prime_order(key) is case["prime_order"], case
+
+
+def test_self_test_refuses_a_library_that_misjudges_key_order(monkeypatch):
+    monkeypatch.setattr(ed25519, "crypto_core_ed25519_is_valid_point", _old_point_check)
+    monkeypatch.setattr(ed25519, "crypto_scalarmult_ed25519_noclamp", lambda _, key: _flipped(key, 255))
+    with pytest.raises(ed25519.LibraryMismatch, match=r"wrongly accepts a key of order 2L.*PyNaCl"):
+        ed25519.check_library()
