@@ -14,6 +14,7 @@ import hashlib
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 from .options import ATTRIBUTES, PERSON_ATTRIBUTES, SAMPLING, PortraitOptions
@@ -40,7 +41,7 @@ def requested_columns(seed: bytes, index: int, options: PortraitOptions) -> dict
 def portrait_request(seed: bytes, index: int, options: PortraitOptions) -> PortraitRequest:
     """Return the person and the attributes of image number `index`."""
     person = index // options.per_person
-    attributes = _person_attributes(seed, person, options)
+    attributes = person_attributes(seed, person, options)
     for name in ATTRIBUTES:
         if name in PERSON_ATTRIBUTES:
             continue
@@ -52,7 +53,7 @@ def portrait_request(seed: bytes, index: int, options: PortraitOptions) -> Portr
     return PortraitRequest(person=person, attributes=attributes)
 
 
-def _person_attributes(seed: bytes, person: int, options: PortraitOptions) -> dict[str, str]:
+def person_attributes(seed: bytes, person: int, options: PortraitOptions) -> dict[str, str]:
     """Return a person's age group, sex and skin tone.
 
     One round of people has every combination once. Each attribute cycles through its values, in an order that the
@@ -62,11 +63,16 @@ def _person_attributes(seed: bytes, person: int, options: PortraitOptions) -> di
     round_number, place = divmod(person, math.prod(map(len, choices.values())))
     attributes, combinations = {}, 1
     for name, values in choices.items():
-        order = sorted((_draw(seed, f"round/{round_number}/{name}/{value}"), value) for value in values)
+        order = _shuffled(seed, f"round/{round_number}/{name}", values)
         skipped = place % (combinations * len(values)) // math.lcm(combinations, len(values))
-        attributes[name] = order[(place + skipped) % len(values)][1]
+        attributes[name] = order[(place + skipped) % len(values)]
         combinations *= len(values)
     return attributes
+
+
+@lru_cache(maxsize=64)  # all people of a round ask for the same three orders
+def _shuffled(seed: bytes, purpose: str, values: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(sorted(values, key=lambda value: (_draw(seed, f"{purpose}/{value}"), value)))
 
 
 def _draw(seed: bytes, purpose: str) -> int:
