@@ -12,11 +12,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
+from ..model.portrait_code import YAW_UNIT
 from .clustering import WITHHELD, Clustering
 from .face_attributes import AGE, MALE, YAW
 
-TURNED_YAW: Final = 3.0
-"""A face counts as turned from this yaw on. The probe gives about 10 for a profile."""
+TURNED_YAW: Final = YAW_UNIT / 2
+"""A face counts as turned if it is closer to a portrait's `left` or `right` than to its `front`."""
 MAJORITY: Final = 2 / 3
 """A cluster is called by a sex or a pose only if at least this share of its faces has it."""
 

@@ -32,3 +32,5 @@ FORMAT: Final = "facechain-portraits-1"
 """The `format` in the metadata of an ONNX file that takes such codes."""
 SIDE: Final = 128
 """Width and height of a portrait, in pixels."""
+YAW_UNIT: Final = 2.5
+"""The turn that `left` and `right` stand for, in the units of the attribute probe. A profile has about 10."""

@@ -26,7 +26,7 @@ from ..data.face_framing import FACE_CENTRE, FAIRFACE_CENTRE, FAIRFACE_CROP_WIDT
 from ..data.fairface import LabelledImage, Network
 from ..errors import CheckpointError, DatasetError
 from ..model.face_embedding import FaceEmbedding
-from ..model.portrait_code import SIDE
+from ..model.portrait_code import SIDE, YAW_UNIT
 from .measurements import Measurements, measure_faces
 
 LABELS_FILE: Final = Path("operator-only", "portrait-labels.npz")
@@ -38,8 +38,6 @@ LARGE_FACES: Final = 10_000
 FACES_MIN: Final = 8
 YAW_MAX: Final = 4.0
 """The largest turn of a head that is kept, in the probe's units, of which a profile has about 10."""
-YAW_UNIT: Final = 2.5
-"""The turn that `left` and `right` stand for, in the same units."""
 SKIN_LIGHTNESS: Final = (31.0, 10.0)
 """The CIELAB lightness of the darkest skin tone, and the step from each tone to the next."""
 PROBE_SHARE: Final = 0.35

@@ -6,6 +6,8 @@ import numpy as np
 import onnx.reference
 import pytest
 
+from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
+from facechain.gan.clusters.descriptions import describe_clusters
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.faces.portrait_options import PortraitOptions, portrait_codes
@@ -36,6 +38,16 @@ def test_another_runtime_gives_the_same_pixels(built_in, images):
     codes, _ = portrait_codes(SEED, [0], PortraitOptions())
     (planes,) = onnx.reference.ReferenceEvaluator(str(built_in[0].path)).run(None, {"code": codes})
     assert np.array_equal(to_pixels(planes)[0], images[0])
+
+
+@pytest.mark.parametrize("yaw", ["left", "front", "right"])
+def test_clusters_are_described_with_the_requested_yaw(built_in, yaw):
+    turned = PortraitOptions.parse([f"yaw={yaw}"])
+    faces = Renderer(
+        built_in[0], seed=SEED, device="cpu", micro_batch=12, portraits=turned
+    ).render_micro_batch(0)
+    clustering = cluster_images(faces, options=ClusteringOptions(clusters=1).for_portraits(), seed=SEED)
+    assert describe_clusters(clustering).summary(0)["pose"] == yaw
 
 
 def test_the_records_and_the_card_name_the_file_and_its_terms(built_in):
