@@ -85,8 +85,7 @@ class LocalEngine:
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         encoded = encode_images(indices, images, threads=usable_cores())
         if self._store is not None:
-            for data in encoded.files:
-                self._store.put(data)
+            self._store.put_all(encoded.files)
         on_done(len(indices))
         return encoded
 
@@ -114,8 +113,7 @@ class MarkingEngine:
             indices, images, on_image=lambda: on_done(1), mark=self._mark, threads=usable_cores()
         )
         if self._store is not None:
-            for data in encoded.files:
-                self._store.put(data)
+            self._store.put_all(encoded.files)
         return encoded
 
 

@@ -11,6 +11,9 @@ import contextlib
 import hashlib
 import os
 import secrets
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import Any, Final
 
 from ...media.files.atomic_write import Durability, write_file
@@ -19,6 +22,8 @@ from ..errors import ImageStoreError, MissingPackageError
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
+PARALLEL_UPLOADS: Final = 10
+"""Most requests to a bucket at a time. botocore keeps this many connections."""
 BUCKETS: Final = frozenset({"abfs", "abfss", "az", "gcs", "gs", "oci", "oss", "s3", "s3a"})
 """The fsspec protocols of object stores. These have no folders, and write each object atomically."""
 
@@ -86,7 +91,7 @@ class ImageStore:
             ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:
-        """Store bytes and return their SHA-256. Storing the same bytes again has no effect."""
+        """Store bytes and return their SHA-256. Storing the same bytes again leaves the same file."""
         if len(data) > MAX_OBJECT_BYTES:
             raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
@@ -94,10 +99,10 @@ class ImageStore:
         name = hashlib.sha256(data).digest()
         final = self.path(name)
         try:
-            if self._size(final) == len(data):
-                return name
-            if self._has_buckets:
+            if self._has_buckets:  # asking whether the object exists would take longer than sending it
                 self._files.pipe_file(final, data)
+            elif self._size(final) == len(data):
+                return name
             elif self._is_local:
                 _write_local(final, data)
             else:
@@ -108,15 +113,21 @@ class ImageStore:
             ) from error
         return name
 
+    def put_all(self, files: Iterable[bytes]) -> None:
+        """Store each of `files` as `put` does, and stop at the first error. A bucket gets several at a time."""
+        waiting = iter(files)
+        for data in islice(
+            waiting, 1 if self._has_buckets else None
+        ):  # the first request sets up the session
+            self.put(data)
+        with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="upload") as pool:
+            list(pool.map(self.put, waiting))
+
     def _size(self, path: str) -> int | None:
         try:
             return os.stat(path).st_size if self._is_local else int(self._files.info(path)["size"])
         except FileNotFoundError:
             return None
-        except PermissionError:
-            if self._has_buckets:  # without the right to list, S3 answers 403 for a missing key
-                return None
-            raise
 
     def _put_file(self, final: str, data: bytes) -> None:
         """Write `data` to a temporary file and rename it to `final`, so that a crash leaves no partial file."""

@@ -1,4 +1,5 @@
 import hashlib
+import threading
 from pathlib import Path
 from typing import ClassVar
 
@@ -69,14 +70,13 @@ class Buckets(MemoryFileSystem):
         super().pipe_file(path, value, mode, **options)
 
 
-def test_a_bucket_is_never_created_and_an_object_uploaded_once() -> None:
+def test_a_bucket_is_never_created() -> None:
     fsspec.register_implementation("oci", Buckets, clobber=True)
     files = Buckets()
     files.mkdir("faces")
     store = ImageStore("oci://faces/batch")
     store.check()
     name = store.put(b"face")
-    assert store.put(b"face") == name
     assert [path.lstrip("/") for path in Buckets.uploads] == [f"faces/batch/{name.hex()[:2]}/{name.hex()}"]
     assert store.get(name) == b"face"
     mistyped = ImageStore("oci://fases/batch")
@@ -87,23 +87,27 @@ def test_a_bucket_is_never_created_and_an_object_uploaded_once() -> None:
     assert [entry["name"] for entry in files.ls("")] == ["/faces"]
 
 
-def test_a_bucket_that_may_not_be_listed_takes_uploads() -> None:
-    class Unlisted(Buckets):
-        """s3fs raises PermissionError for the 403 that stands for a missing key."""
+def test_a_bucket_gets_one_request_for_each_image_and_several_at_a_time() -> None:
+    together, uploads = threading.Barrier(4, timeout=60), []
 
-        store: ClassVar = {}
-        pseudo_dirs: ClassVar = ["", "/faces"]
-        uploads: ClassVar = []
+    class WriteOnly(Buckets):
+        def info(self, path, **_):
+            raise AssertionError(path)
 
-        def info(self, path, **options):
-            try:
-                return super().info(path, **options)
-            except FileNotFoundError:
-                raise PermissionError("Forbidden") from None
+        def pipe_file(self, _path, value):
+            if value == b"refused":
+                raise PermissionError("Access Denied")
+            if uploads:
+                together.wait()
+            uploads.append(value)
 
-    fsspec.register_implementation("oci", Unlisted, clobber=True)
-    store = ImageStore("oci://faces/batch")
-    assert store.get(store.put(b"face")) == b"face"
+    fsspec.register_implementation("oci", WriteOnly, clobber=True)
+    store, files = ImageStore("oci://faces/batch"), [bytes([number]) for number in range(21)]
+    store.put_all(files)
+    assert sorted(uploads) == files
+    uploads.clear()
+    with pytest.raises(ImageStoreError, match="Access Denied"):
+        store.put_all([b"face", b"refused"])
 
 
 def test_unknown_schemes_end_in_one_line() -> None:
