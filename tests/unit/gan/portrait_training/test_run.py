@@ -65,6 +65,15 @@ def test_the_records_name_the_exported_file(trained):
     )
 
 
+def test_a_mirrored_face_is_trained_with_the_mirrored_code(trained):
+    trainer = trained[0].trainer
+    both = torch.cat([trainer._images, trainer._images.flip(3)]) / 127.5 - 1
+    images, codes = trainer._draw_faces(16, np.random.default_rng(0))
+    rows = [int((both - image).abs().sum(dim=(1, 2, 3)).argmin()) for image in images]
+    assert min(rows) < len(both) // 2 <= max(rows)
+    assert np.array_equal(codes, trainer._faces.codes[rows])
+
+
 def test_every_layer_of_the_generator_learns(trained):
     torch.manual_seed(derive(SMALL.seed, "init", 0))
     before, after = make_generator(SMALL.generator).state_dict(), trained[0].trainer.generator.state_dict()
