@@ -51,11 +51,17 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
-    from ...node.maintenance.doctor_checks import examine_files, examine_opencv, examine_owner, examine_start
+    from ...node.maintenance.doctor_checks import (
+        examine_files,
+        examine_onnx_runtime,
+        examine_opencv,
+        examine_owner,
+        examine_start,
+    )
     from ...node.maintenance.find_and_stop_node import process_using_store
 
     try:
-        findings = [*examine_opencv(), *examine_files(settings)]
+        findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
         user = process_using_store(settings.layout.store)
     except PermissionError:
         if findings := list(examine_owner(settings)):

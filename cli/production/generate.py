@@ -22,6 +22,11 @@ from ..common.progress import progress_bar
 @click.option("--first", type=click.IntRange(0), default=0, help="Generator index of the first image.")
 @seed_option
 @generator_choice_options
+@click.option(
+    "--workers",
+    type=click.IntRange(1),
+    help="Most micro-batches to generate at once. [default: one per processor, as far as memory allows]",
+)
 @json_option
 def generate(
     *,
@@ -30,6 +35,7 @@ def generate(
     first: int,
     seed: str | None,
     choice: GeneratorChoice,
+    workers: int | None,
     as_json: bool,
 ) -> None:
     """Generate synthetic faces as PNG files.
@@ -45,7 +51,12 @@ def generate(
     loaded, stages = choice.open()
     micro_batch = choice.micro_batch_for(loaded.width, loaded.height)
     renderer = Renderer(
-        loaded, seed=value, device=choice.device, micro_batch=micro_batch, portraits=choice.portraits()
+        loaded,
+        seed=value,
+        device=choice.device,
+        micro_batch=micro_batch,
+        workers=workers,
+        portraits=choice.portraits(),
     )
     with progress_bar(count, "generate") as advance:
         written = write_images(renderer, out, count=count, first=first, on_image=lambda: advance(1))
@@ -56,6 +67,7 @@ def generate(
             "images": count,
             "seed": value.hex(),
             "micro_batch": micro_batch,
+            "device": renderer.facts["device"],
             "checkpoint_sha256": loaded.digest.hex(),
             "manifest_sha256": written.manifest_digest.hex(),
             "images_per_second": round(written.images_per_second, 1),

@@ -3,7 +3,7 @@
 Floating-point results depend on how many images are computed together. The generator therefore always
 computes a fixed group of *m* images (a micro-batch), even if only one of them is wanted. Image *i* is row *i
 mod m* of micro-batch *i div m*. To keep results repeatable, each micro-batch runs in float32 on one thread.
-Several micro-batches run in parallel.
+Several micro-batches run in parallel, as far as cores and memory allow.
 
 PyTorch is imported only for a generator that needs it, and not for one in an ONNX file.
 """
@@ -25,12 +25,14 @@ from PIL import Image
 
 from ...consensus.latent_vectors import MAX_INDEX
 from ...media.files.atomic_write import write_atomically
-from ...media.system.resources import usable_cores
+from ...media.system.resources import spare_memory_bytes, usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import ConfigError, check_range
 from ..json_files import canonical_json
 from ..model.latents import latent_batch
-from .metadata_table import FILE_NAME, requested_columns, write_metadata
+from ..provenance_records import STAGE_FILE
+from .call_memory import calls_that_fit, measure_call
+from .metadata_table import FILE_NAME, METADATA_FILE, requested_columns, write_metadata
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
 from .portrait_options import PortraitOptions, portrait_codes
 
@@ -57,6 +59,14 @@ PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
 MANIFEST_FILE = "manifest.json"
 MANIFEST_FORMAT = "facechain-manifest-1"
+OUTPUT_PIXEL_BYTES = 48
+"""The memory for each pixel of a micro-batch while it is rounded: four copies of three float32 values."""
+
+_FITTING_CALLS: dict[tuple[bytes, int], int] = {}
+"""How many calls fit into memory, by the generator's hash and the micro-batch size.
+
+Only a process's first measurement is valid, because later calls reuse the memory that the runtime has kept.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +97,8 @@ class Renderer:
         device: where to compute: `auto`, `cpu`, `cuda` or an open device. bfloat16 is never used.
         micro_batch: the number of images per generator call. It must be recorded, because it can affect the
             pixels.
-        workers: the number of parallel generator calls; by default one per processor, and one on a GPU.
+        workers: the most parallel generator calls; by default one per processor. Fewer run if memory is short,
+            and one on a GPU.
         first_way: compute as earlier releases did, to reproduce their images (see `TorchRenderer`).
         portraits: the people and attributes to draw. Only a portrait generator takes these options.
     """
@@ -121,7 +132,10 @@ class Renderer:
             network = TorchRenderer(loaded, device, threads=GENERATION_THREADS, first_way=first_way)
             self._generate = lambda latents: quantize(network(latents))
             self.facts, self._is_one_by_one = network.facts, False
-        self._workers = workers or (usable_cores() if self.facts["device"] == "cpu" else 1)
+        self._workers = (workers or usable_cores()) if self.facts["device"] == "cpu" else 1
+        self._call_key = loaded.digest, micro_batch
+        self._kept_bytes = loaded.trial_bytes if isinstance(loaded, OnnxGenerator) else 0
+        self._output_bytes = OUTPUT_PIXEL_BYTES * micro_batch * loaded.width * loaded.height
 
     def render(self, indices: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
         """Generate the images with these indices, which must ascend. Yield each index with its uint8 image (H, W, 3)."""
@@ -154,17 +168,34 @@ class Renderer:
         return self._in_parallel(self.render_micro_batch, blocks)
 
     def _in_parallel(self, render: Callable[[JobT], Pixels], jobs: Sequence[JobT]) -> Iterator[Pixels]:
+        if jobs and self._workers > 1 and self._call_key not in _FITTING_CALLS:
+            first = self._fit_to_memory(lambda: render(jobs[0]))
+            if first is not None:
+                yield first
+                jobs = jobs[1:]
+        workers = min(self._workers, _FITTING_CALLS.get(self._call_key, 1))
         waiting: deque[Future[Pixels]] = deque()
-        with ThreadPoolExecutor(self._workers, thread_name_prefix="render") as pool:
+        with ThreadPoolExecutor(workers, thread_name_prefix="render") as pool:
             try:
                 for job in jobs:
                     waiting.append(pool.submit(render, job))
-                    if len(waiting) > self._workers:
+                    if len(waiting) > workers:
                         yield waiting.popleft().result()
                 while waiting:
                     yield waiting.popleft().result()
             finally:
                 pool.shutdown(wait=True, cancel_futures=True)
+
+    def _fit_to_memory(self, first_call: Callable[[], Pixels]) -> Pixels | None:
+        """Work out how many calls fit into memory. Return the result of `first_call` if it had to be measured.
+
+        Images that are computed one by one take no more than the generator's trial images did.
+        """
+        spare_bytes = spare_memory_bytes() + self._kept_bytes
+        images, grown_bytes = (None, 0) if self._is_one_by_one else measure_call(first_call)
+        call_bytes = self._kept_bytes + max(grown_bytes, self._output_bytes)
+        _FITTING_CALLS[self._call_key] = calls_that_fit(call_bytes=call_bytes, spare_bytes=spare_bytes)
+        return images
 
     def render_micro_batch(self, block: int) -> Pixels:
         """Generate one micro-batch: the group of images that the generator computes in a single call.
@@ -215,7 +246,7 @@ def quantize(images: torch.Tensor) -> Pixels:
 
 
 def encode_png(pixels: Pixels) -> bytes:
-    """Encode a uint8 image (H, W, 3) as PNG. The same pixels always give the same bytes."""
+    """Encode a uint8 image (H, W, 3) as PNG. The same pixels give the same bytes with the same zlib."""
     buffer = io.BytesIO()
     Image.fromarray(pixels).save(buffer, format="PNG", compress_level=PNG_COMPRESSION)
     return buffer.getvalue()
@@ -254,11 +285,10 @@ def write_images(
     """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
     A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
-    asked to show. Raises `ConfigError` if `out` already contains PNG files.
+    asked to show. Raises `ConfigError` if `out` already contains PNG files, or a file that would be replaced.
     """
     out.mkdir(parents=True, exist_ok=True)
-    if any(out.glob("*.png")):
-        raise ConfigError(f"the output folder {out} already contains images", hint="choose another --out")
+    _check_unused(out, has_table=renderer.portraits is not None)
     objects: list[ImageObject] = []
     started = time.monotonic()
     for index, pixels in renderer.render(range(first, first + count)):
@@ -283,3 +313,16 @@ def write_images(
         manifest_digest=hashlib.sha256(manifest).digest(),
         images_per_second=count / max(time.monotonic() - started, 1e-9),
     )
+
+
+def _check_unused(out: Path, *, has_table: bool) -> None:
+    """Refuse a folder in which `generate` would overwrite a file. Some file systems ignore the case of letters."""
+    written = {MANIFEST_FILE, STAGE_FILE, *([METADATA_FILE] if has_table else [])}
+    names = sorted(path.name for path in out.iterdir())
+    if any(name.lower().endswith(".png") for name in names):
+        raise ConfigError(f"the output folder {out} already contains images", hint="choose another --out")
+    if taken := [name for name in names if name.lower() in written]:
+        raise ConfigError(
+            f"the output folder {out} already contains {' and '.join(taken)}, which would be overwritten",
+            hint="choose another --out",
+        )

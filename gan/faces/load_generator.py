@@ -53,10 +53,13 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
     return load_generator(path), read_stages(path.with_name(STAGE_FILE))
 
 
-def open_any_generator(source: str | Path) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
+def open_any_generator(
+    source: str | Path, *, any_range: bool = False
+) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
     """Load a generator of any kind, and the records of how it was made. `find_generator` explains `source`.
 
     An ONNX file gets the records beside it only if they name its hash, and otherwise one that has its name.
+    `load_onnx_generator` explains `any_range`.
 
     Raises:
         CheckpointError: there is no such generator, or its file cannot be used.
@@ -64,7 +67,7 @@ def open_any_generator(source: str | Path) -> tuple[AnyGenerator, tuple[StageRec
     path = find_generator(source)
     if not _is_onnx(path):
         return open_generator(path)
-    loaded = load_onnx_generator(path)
+    loaded = load_onnx_generator(path, any_range=any_range)
     stages = read_stages(path.with_name(STAGE_FILE))
     if not _names(stages, loaded.digest):
         printable = "".join(filter(str.isprintable, path.stem)).encode()[:MAX_NAME_BYTES]

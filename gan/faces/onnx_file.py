@@ -42,8 +42,10 @@ _CHILDREN: Final[dict[str, dict[int, str]]] = {
     "tensor": {},
 }
 """For each kind of message, the numbers of the fields that can contain operators or weights, and their kinds."""
-_NODE_INPUT, _NODE_OPERATOR, _NODE_DOMAIN = 1, 4, 7
-_FUNCTION_NAME, _FUNCTION_DOMAIN = 1, 10
+_NODE_INPUT, _NODE_OUTPUT, _NODE_OPERATOR, _NODE_DOMAIN = 1, 2, 4, 7
+_FUNCTION_NAME, _FUNCTION_INPUT, _FUNCTION_DOMAIN = 1, 4, 10
+_ATTRIBUTE_REFERENCE = 21
+_TENSOR_INTEGERS, _TENSOR_NAME, _TENSOR_RAW_DATA = 5, 8, 9
 _TENSOR_EXTERNAL_DATA, _TENSOR_LOCATION = 13, 14
 _VARINT, _LENGTH_DELIMITED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}
@@ -62,8 +64,9 @@ def check_onnx(content: bytes) -> None:
     operators: set[tuple[str, str]] = set()
     functions: set[tuple[str, str]] = set()
     calls: defaultdict[tuple[str, str] | None, Counter[tuple[str, str]]] = defaultdict(Counter)
-    caller = None
+    caller, dropouts = None, _Dropouts()
     for kind, fields in _Reader().messages("model", memoryview(content), 0):
+        dropouts.add(kind, fields)
         if kind == "function":  # its nodes follow
             caller = _text(fields, _FUNCTION_DOMAIN), _text(fields, _FUNCTION_NAME)
         if kind == "node":
@@ -85,6 +88,7 @@ def check_onnx(content: bytes) -> None:
                 f"uses the operator {name!r:.80} of {domain!r:.80}, which is not in the ONNX standard; export it "
                 "without optimisations for one runtime"
             )
+    dropouts.check()
     _check_inlined_size(calls)
 
 
@@ -103,17 +107,71 @@ def _check_inlined_size(calls: Mapping[tuple[str, str] | None, Mapping[tuple[str
 
 def _check_node(fields: _Fields) -> None:
     name = _text(fields, _NODE_OPERATOR)
-    inputs = [value for number, value in fields if number == _NODE_INPUT]
-    can_train = name == "Dropout" and any(inputs[2:])  # its third input turns the random mask on
-    if name in RANDOM_OPERATORS or can_train:
-        raise OnnxRefused(
-            f"uses the random operator {name}, so nobody could generate its images again; export it in "
-            "evaluation mode and with constant noise"
-        )
+    if name in RANDOM_OPERATORS:
+        raise _random(name)
     if name in LOOP_OPERATORS:
         raise OnnxRefused(
             f"uses the operator {name}, which might never end; export it with its loops unrolled"
         )
+
+
+class _Dropouts:
+    """Checks that the third input of every Dropout, which turns its random mask on, is absent or the constant false.
+
+    Scopes are ignored: a name counts as false only if everything in the file that defines it is false.
+    """
+
+    def __init__(self) -> None:
+        self._switches: set[bytes] = set()
+        self._false: set[bytes] = set()
+        self._other: set[bytes] = set()
+
+    def add(self, kind: str, fields: _Fields) -> None:
+        """Take the file's next message."""
+        names: list[bytes] = []
+        if kind == "node":
+            operator, names = _text(fields, _NODE_OPERATOR), _strings(fields, _NODE_OUTPUT)
+            if operator == "Dropout":
+                self._switches.update(filter(None, _strings(fields, _NODE_INPUT)[2:]))
+        elif kind == "function":
+            names = _strings(fields, _FUNCTION_INPUT)
+        elif kind == "tensor":
+            names = _strings(fields, _TENSOR_NAME)
+        (self._false if _is_false(kind, fields) else self._other).update(names)
+
+    def check(self) -> None:
+        if self._switches - (self._false - self._other):
+            raise _random("Dropout")
+
+
+def _is_false(kind: str, fields: _Fields) -> bool:
+    """Return whether a message is a tensor of one zero, or a Constant node or its attribute with only such a tensor."""
+    if kind == "tensor":
+        return [value for number, value in fields if number in {_TENSOR_INTEGERS, _TENSOR_RAW_DATA}] in (
+            [0],
+            [b"\0"],
+        )
+    if kind == "node":
+        is_fixed = (
+            _text(fields, _NODE_OPERATOR) == "Constant" and _text(fields, _NODE_DOMAIN) in STANDARD_DOMAINS
+        )
+    else:
+        is_fixed = kind == "attribute" and not _strings(fields, _ATTRIBUTE_REFERENCE)
+    match [(_CHILDREN[kind][number], value) for number, value in fields if number in _CHILDREN[kind]]:
+        case [(inner, memoryview() as data)] if is_fixed:
+            return _is_false(*next(_Reader().messages(inner, data, 0)))
+    return False
+
+
+def _random(operator: str) -> OnnxRefused:
+    return OnnxRefused(
+        f"uses the random operator {operator}, so nobody could generate its images again; export it in "
+        "evaluation mode and with constant noise"
+    )
+
+
+def _strings(fields: _Fields, wanted: int) -> list[bytes]:
+    return [bytes(value) for number, value in fields if number == wanted and isinstance(value, memoryview)]
 
 
 def _text(fields: _Fields, wanted: int) -> str:

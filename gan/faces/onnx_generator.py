@@ -8,15 +8,20 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.onnx_network import OnnxNetwork, runtime_version
+from ...media.anonymization.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
+from ...media.system.gpus import is_gpu_expected
+from ...media.system.resources import resident_bytes
 from ..data.datasets import HALF_RANGE, Pixels
 from ..data.identities import PeopleRule
 from ..errors import CheckpointError, ConfigError, ProducerError, check_range
@@ -24,6 +29,7 @@ from ..model import portrait_code
 from ..model.latents import latent_batch
 from .onnx_file import OnnxRefused, check_onnx
 from .portrait_options import PortraitOptions, portrait_codes
+from .value_range import check_value_range
 
 ONNX_FILE: Final = "generator.onnx"
 MAX_ONNX_BYTES: Final = 2**29
@@ -36,13 +42,15 @@ MAX_CALL_PIXELS: Final = 2**26
 MAX_CALL_LATENTS: Final = 2**22
 """Most numbers in the latent vectors of one micro-batch, for the same reason."""
 METADATA_KEY: Final = "facechain"
-LEVELS_NOT_UNITS: Final = 32
-"""An image with a value above this, and none below zero, is taken to be in grey levels instead of [-1, 1]."""
-TRIAL_IMAGES: Final = 2
+RANGE_IMAGES: Final = 16
+"""Most trial images from which the range of a generator's values is judged."""
+TRIAL_IMAGES: Final = 8
 """How many portraits from a GPU are compared with the CPU's before that GPU is used."""
 EXPORT_HINT: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
 
 Floats = NDArray[np.float32]
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +68,8 @@ class OnnxGenerator:
     """Whether the input is a code of `portrait_code`, with a person and attributes, instead of random numbers."""
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS
     """How the training run decided who is in each image. The release filter splits its faces in the same way."""
+    trial_bytes: int = 0
+    """The memory that ONNX Runtime took for the trial images. It keeps that for one later call."""
 
     @property
     def latent_dimension(self) -> int:
@@ -69,7 +79,8 @@ class OnnxGenerator:
 class OnnxRenderer:
     """Turns latent vectors into pixels with ONNX Runtime. It is thread-safe.
 
-    `device` is `cpu`, `cuda`, or `auto` for a GPU if ONNX Runtime can use one.
+    `device` is `cpu`, `cuda`, or `auto` for a GPU if ONNX Runtime can use one. If `auto` passes over a GPU that
+    the machine seems to have, it logs the reason.
 
     Raises:
         ConfigError: the micro-batch has too many pixels, or `cuda` was asked for and does not work.
@@ -89,11 +100,11 @@ class OnnxRenderer:
             try:
                 self._network, kind = _on_gpu(generator, micro_batch), "cuda"
             except (ValueError, MemoryError, ProducerError) as error:
+                refusal = _gpu_refusal(error)
                 if device != "auto":
-                    raise ConfigError(
-                        f"ONNX Runtime cannot use a GPU: {error!s:.300}",
-                        hint="use --device cpu, or install the package onnxruntime-gpu in place of onnxruntime",
-                    ) from error
+                    raise refusal from error
+                if is_gpu_expected():
+                    _warn_once(f"generating on the CPU, because {refusal.message}; {refusal.hint}")
         self.facts = {"device": kind, "onnxruntime": runtime_version()}
         self.is_one_by_one = generator.is_portraits and kind == "cpu"
         """Whether each image is computed alone. Portraits allow that, and one of them fits the processor's cache."""
@@ -108,8 +119,11 @@ class OnnxRenderer:
         return np.ascontiguousarray(levels.transpose(0, 2, 3, 1))
 
 
-def load_onnx_generator(path: Path) -> OnnxGenerator:
+def load_onnx_generator(path: Path, *, any_range: bool = False) -> OnnxGenerator:
     """Read and check an ONNX generator.
+
+    With `any_range`, its values need not span [-1, 1]. Release 0.5.0 registered images of such generators, and
+    auditors must still be able to regenerate them.
 
     Raises:
         CheckpointError: the file is unreadable, too large, unsafe to run, or not a generator.
@@ -125,7 +139,7 @@ def load_onnx_generator(path: Path) -> OnnxGenerator:
     except OnnxRefused as error:
         raise CheckpointError(f"{path} {error}") from error
     except ValueError as error:
-        raise CheckpointError(f"ONNX Runtime cannot load {path}: {error!s:.300}", hint=EXPORT_HINT) from error
+        raise CheckpointError(f"ONNX Runtime cannot load {path}: {error!s:.600}", hint=EXPORT_HINT) from error
     dimension, about = _latent_dimension(network, path), _about(network)
     is_portraits = about.get("format") == portrait_code.FORMAT
     if is_portraits and dimension != portrait_code.DIMENSION:
@@ -134,7 +148,8 @@ def load_onnx_generator(path: Path) -> OnnxGenerator:
         raise CheckpointError(
             f"{path} has the format {about['format']!r:.80}, which this release of facechain does not know"
         )
-    height, width = _trial_size(network, path, dimension, is_portraits=is_portraits)
+    latents, before = _trial_latents(RANGE_IMAGES, dimension, is_portraits=is_portraits), resident_bytes()
+    height, width = _trial_size(network, path, latents, any_range=any_range or is_portraits)
     return OnnxGenerator(
         network=network,
         digest=hashlib.sha256(content).digest(),
@@ -143,6 +158,7 @@ def load_onnx_generator(path: Path) -> OnnxGenerator:
         height=height,
         is_portraits=is_portraits,
         people=_people(about),
+        trial_bytes=max(0, resident_bytes() - before),
     )
 
 
@@ -185,18 +201,15 @@ def _trial_latents(count: int, dimension: int, *, is_portraits: bool) -> Floats:
     return latent_batch(seed, indices, dimension)
 
 
-def _trial_size(network: OnnxNetwork, path: Path, dimension: int, *, is_portraits: bool) -> tuple[int, int]:
-    """Generate two images, and return their height and width. Exported files often do not declare them."""
-    image, other = _run(
-        network, _trial_latents(2, dimension, is_portraits=is_portraits), path, one_by_one=True
-    )
-    if image.min() >= 0 and image.max() > LEVELS_NOT_UNITS:
-        raise CheckpointError(
-            f"{path} gives values up to {image.max():.0f}, but they must be in [-1, 1]", hint=EXPORT_HINT
-        )
-    if np.array_equal(image, other):
+def _trial_size(network: OnnxNetwork, path: Path, latents: Floats, *, any_range: bool) -> tuple[int, int]:
+    """Generate and check trial images, and return their height and width. Exported files often do not declare them."""
+    pairs = (_run(network, pair, path, one_by_one=True) for pair in np.split(latents, len(latents) // 2))
+    first = next(pairs)
+    if np.array_equal(first[0], first[1]):
         raise CheckpointError(f"{path} is no generator: it gives the same image for different inputs")
-    return image.shape[1], image.shape[2]
+    if not any_range:
+        check_value_range(chain([first], pairs), path)
+    return first.shape[2], first.shape[3]
 
 
 def _run(network: OnnxNetwork, latents: Floats, path: Path, *, one_by_one: bool = False) -> Floats:
@@ -247,17 +260,33 @@ def _checked_images(outputs: list[Any], count: int, path: Path) -> Floats:
 def _on_gpu(generator: OnnxGenerator, micro_batch: int) -> OnnxNetwork:
     """Return the generator's network on a GPU, without TF32, or raise ValueError.
 
-    A portrait's sums are exact unless cuDNN picks a Winograd or FFT algorithm, which `DEFAULT` avoids but does not
-    rule out. It picks by the shapes, so a whole micro-batch is tried and compared with the CPU's result.
+    A portrait's sums are exact unless cuDNN picks a Winograd or FFT algorithm. It picks by the shapes, so a whole
+    micro-batch is tried and compared with the CPU's result. `DEFAULT` is cuDNN's fallback mode, which can be many
+    times slower than `HEURISTIC`, so it comes second. Neither chooses by timing, so both repeat.
     """
-    search = (
-        "DEFAULT" if generator.is_portraits else "HEURISTIC"
-    )  # both choose without timing, so they repeat
-    network = generator.network.on_cuda({"use_tf32": "0", "cudnn_conv_algo_search": search})
     latents = _trial_latents(micro_batch, generator.latent_dimension, is_portraits=generator.is_portraits)
-    images = _run(network, latents, generator.path)[:TRIAL_IMAGES]
-    if generator.is_portraits and not np.array_equal(
-        images, _run(generator.network, latents[:TRIAL_IMAGES], generator.path)
-    ):
-        raise ValueError("its portraits differ from those of a CPU")
-    return network
+    for search in ("HEURISTIC", "DEFAULT"):
+        network = generator.network.on_cuda({"use_tf32": "0", "cudnn_conv_algo_search": search})
+        images = _run(network, latents, generator.path)[:TRIAL_IMAGES]
+        if not generator.is_portraits or np.array_equal(
+            images, _run(generator.network, latents[:TRIAL_IMAGES], generator.path, one_by_one=True)
+        ):
+            return network
+        del network  # frees the GPU's memory for the next attempt
+    raise ValueError("its portraits differ from those of a CPU")
+
+
+def _gpu_refusal(error: Exception) -> ConfigError:
+    """Return an error that says in one line why the GPU failed, and what would help."""
+    reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
+    remedy = error.hint if isinstance(error, CudaUnavailableError | ConfigError) else None
+    return ConfigError(
+        f"ONNX Runtime cannot use a GPU: {reason:.300}",
+        hint=f"use --device cpu, or {remedy}" if remedy else "use --device cpu",
+    )
+
+
+@cache
+def _warn_once(message: str) -> None:
+    """Log a warning unless this process already has, as a producer node would for every batch."""
+    _log.warning("warning: %s", message)

@@ -141,7 +141,8 @@ def _renderers(image: RegisteredImage, path: Path, device: str) -> Iterator[Rend
     if device == "auto" and image.details.get("device") == "cpu":
         device = "cpu"
     for first_way in (False, True):
-        loaded, _ = open_any_generator(path)  # anew, because rendering changes a PyTorch module
+        # It is loaded anew, because rendering changes a PyTorch module.
+        loaded, _ = open_any_generator(path, any_range=True)
         portraits = None
         if portrait_options_for(loaded, None) and image.details:
             portraits = PortraitOptions.from_details(image.details)

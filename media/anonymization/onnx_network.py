@@ -10,8 +10,9 @@ can then only turn off the later events.
 
 from __future__ import annotations
 
+import io
 import os
-import sys
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
@@ -23,6 +24,8 @@ from weakref import WeakValueDictionary
 import numpy as np
 
 from ..errors import ConfigError, MissingPackageError
+from ..system.gpus import has_cuda_driver
+from ..system.install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_hint
 from .crop_geometry_and_attributes import Floats
 
 PROBE_FILE: Final = "probe.onnx"
@@ -32,8 +35,20 @@ MODEL_HINT: Final = "name a folder that `facechain train-anonymizer` has finishe
 _FATAL_ONLY: Final = 4
 _CPU: Final = "CPUExecutionProvider"
 _CUDA: Final = "CUDAExecutionProvider"
+_SOURCE_LOCATION: Final = re.compile(
+    r"\[ONNXRuntimeError\] : \d+ : \w+ : |(?<!\S)\S+\.(?:cc|h):\d+ [^()\n]{0,300}::\w+\([^()]*\)(?: const)?(?: \[with [^\]]*\])? "
+)
+"""Matches the status and the C++ signature that precede the reason in ONNX Runtime's messages."""
 _SESSIONS: Final[WeakValueDictionary[tuple[bytes, int], Any]] = WeakValueDictionary()
 """The networks that are in use, by file content and number of threads, so that none is loaded twice."""
+
+
+class CudaUnavailableError(ValueError):
+    """ONNX Runtime's CUDA provider cannot be loaded. `hint` says what to install."""
+
+    def __init__(self, message: str, *, hint: str) -> None:
+        super().__init__(message)
+        self.hint = hint
 
 
 class OnnxNetwork:
@@ -78,13 +93,17 @@ class OnnxNetwork:
         """
         runtime = _runtime_without_telemetry()
         if _CUDA not in runtime.get_available_providers():
-            raise ValueError("this build has no CUDA support")
-        with redirect_stdout(sys.stderr):  # it prints its failures to standard output
+            reason = "this build has no CUDA support"
+            if ONNX_RUNTIME_GPU in installed_onnx_runtimes():
+                reason = f"the package onnxruntime has overwritten {ONNX_RUNTIME_GPU}"
+            raise CudaUnavailableError(reason, hint=onnx_runtime_repair_hint(for_gpu=True))
+        runtime.set_default_logger_severity(_FATAL_ONLY)  # the provider ignores the session's level
+        with redirect_stdout(io.StringIO()) as printed:  # it prints its failures to standard output
             # From version 1.21 on, this finds the CUDA libraries that came as Python packages.
             getattr(runtime, "preload_dlls", lambda: None)()
             session = self._load([(_CUDA, dict(settings)), _CPU])
         if _CUDA not in session.get_providers():
-            raise ValueError("it could not load the CUDA libraries")
+            raise _unloaded_provider_error(printed.getvalue())
         moved = OnnxNetwork(self._content, threads=self._threads)
         moved._session = session
         return moved
@@ -113,6 +132,19 @@ class OnnxNetwork:
             return list(self._session.run(None, arrays))
 
 
+def _unloaded_provider_error(printed: str) -> CudaUnavailableError:
+    """Explain why the CUDA provider did not load, given what ONNX Runtime printed while it tried."""
+    missing = re.findall(r"Failed to load (\S+):", printed)
+    if not missing and not has_cuda_driver():
+        return CudaUnavailableError(
+            "NVIDIA's driver was not found", hint="install the driver, and start a container with --gpus all"
+        )
+    return CudaUnavailableError(
+        f"it could not load the CUDA libraries {', '.join(missing)}".strip(),
+        hint=onnx_runtime_repair_hint(for_gpu=True),
+    )
+
+
 def runtime_version() -> str:
     """Return the version of ONNX Runtime."""
     return str(_runtime_without_telemetry().__version__)
@@ -126,13 +158,18 @@ def _runtime_without_telemetry() -> ModuleType:
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
     try:
         runtime = import_module("onnxruntime")
-    except ModuleNotFoundError as error:
+        runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
+    except (ImportError, AttributeError) as error:
+        # Uninstalling one of its two packages deletes the files that they share, and may leave an empty module.
+        is_listed = bool(installed_onnx_runtimes())
         raise MissingPackageError(
-            f"ONNX Runtime is not installed ({error}), and anonymising and ONNX generators need it",
-            hint="install the package onnxruntime; on an Intel Mac that needs Python 3.13 or older, and on "
+            f"ONNX Runtime is not installed{' completely' if is_listed else ''} ({error}), and anonymising "
+            "and ONNX generators need it",
+            hint=onnx_runtime_repair_hint()
+            if is_listed
+            else "install the package onnxruntime; that may need an older Python (3.13 on an Intel Mac), and on "
             "systems without its wheels, a build of your own",
         ) from error
-    runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
     return runtime
 
 
@@ -147,7 +184,9 @@ def _builtin_errors() -> Iterator[None]:
         is_memory = any(
             words in str(error) for words in ("bad_alloc", "bad allocation", "to allocate memory")
         )
-        raise (MemoryError if is_memory else ValueError)(str(error)) from error
+        raise (MemoryError if is_memory else ValueError)(
+            _SOURCE_LOCATION.sub("", str(error)).strip()
+        ) from error
 
 
 def read_model_file(path: Path) -> bytes:

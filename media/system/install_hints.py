@@ -1,4 +1,4 @@
-"""Builds the pip commands that error messages suggest, to install an optional feature or to repair OpenCV.
+"""Builds the pip commands that error messages suggest, to install an optional feature or to repair a package.
 
 facechain is on no package index. A command that names it could therefore fetch a stranger's package, so these
 commands name only the packages that facechain needs, and the Python that is running.
@@ -22,6 +22,11 @@ OPENCV_PACKAGES: Final = (
     "opencv-python-headless",
 )
 """The packages that all install the module `cv2`, and so overwrite each other. The most complete comes first."""
+ONNX_RUNTIME_GPU: Final = "onnxruntime-gpu"
+ONNX_RUNTIME_PACKAGES: Final = (ONNX_RUNTIME_GPU, "onnxruntime")
+"""The same for the module `onnxruntime`."""
+ONNX_RUNTIME_WITH_CUDA: Final = f"{ONNX_RUNTIME_GPU}[cuda,cudnn]"
+"""The GPU package with NVIDIA's libraries. It is no extra of facechain, since an extra cannot remove the CPU package."""
 
 
 def install_hint(extra: str, *, for_others: bool = False) -> str:
@@ -38,10 +43,19 @@ def install_hint(extra: str, *, for_others: bool = False) -> str:
 
 def installed_opencv() -> dict[str, str]:
     """Return the version of each installed package that provides `cv2`, in the order of `OPENCV_PACKAGES`."""
+    return _installed(OPENCV_PACKAGES)
+
+
+def installed_onnx_runtimes() -> dict[str, str]:
+    """Return the version of each installed package that provides `onnxruntime`."""
+    return _installed(ONNX_RUNTIME_PACKAGES)
+
+
+def _installed(names: tuple[str, ...]) -> dict[str, str]:
     from importlib import metadata
 
     found = {}
-    for name in OPENCV_PACKAGES:
+    for name in names:
         with suppress(metadata.PackageNotFoundError):
             found[name] = metadata.version(name)
     return found
@@ -53,6 +67,14 @@ def opencv_repair_hint(installed: dict[str, str]) -> str:
     lowest = next(iter(_requirements(r"opencv-python-headless>=([\d.]+)")), version)
     version = max(version, lowest, key=lambda text: [int(number) for number in re.findall(r"\d+", text)])
     return f"run: {_pip('uninstall', *installed)} and then: {_pip('install', f'{name}=={version}')}"
+
+
+def onnx_runtime_repair_hint(*, for_gpu: bool = False) -> str:
+    """Return advice on installing ONNX Runtime afresh: its GPU package if that is wanted or was installed."""
+    installed = installed_onnx_runtimes()
+    wanted = ONNX_RUNTIME_WITH_CUDA if for_gpu or ONNX_RUNTIME_GPU in installed else "onnxruntime"
+    first = f"{_pip('uninstall', *installed)} and then: " if installed else ""
+    return f"run: {first}{_pip('install', wanted)}"
 
 
 def _requirements(pattern: str) -> list[str]:

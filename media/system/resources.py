@@ -48,12 +48,28 @@ def usable_memory_bytes(root: Path = Path("/")) -> int:
     """
     import psutil
 
-    limits = [int(psutil.virtual_memory().available)]
+    return min([int(psutil.virtual_memory().available), *_memory_limits(root)])
+
+
+def spare_memory_bytes(root: Path = Path("/")) -> int:
+    """Return by how much this process can still grow: `usable_memory_bytes`, with its own size taken off a limit."""
+    return min([usable_memory_bytes(root), *(limit - resident_bytes() for limit in _memory_limits(root))])
+
+
+def resident_bytes() -> int:
+    """Return the physical memory that this process occupies."""
+    import psutil
+
+    return int(psutil.Process().memory_info().rss)
+
+
+def _memory_limits(root: Path) -> list[int]:
+    limits = []
     for group in _control_groups(root, "memory"):
         for name in ("memory.max", "memory.limit_in_bytes"):  # versions 2 and 1
             with suppress(OSError, ValueError):  # without a limit, it says "max"
                 limits.append(int((group / name).read_bytes()))
-    return min(limits)
+    return limits
 
 
 def _control_groups(root: Path, controller: str) -> list[Path]:

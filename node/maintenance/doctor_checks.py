@@ -23,7 +23,12 @@ from ...consensus.base.exit_codes import ReportedError
 from ...media.files.image_finder import join_names
 from ...media.files.permissions import how_to_close
 from ...media.marks.signatures.certificate_files import CertificateFiles
-from ...media.system.install_hints import installed_opencv, opencv_repair_hint
+from ...media.system.install_hints import (
+    installed_onnx_runtimes,
+    installed_opencv,
+    onnx_runtime_repair_hint,
+    opencv_repair_hint,
+)
 from ...media.system.users import is_root
 from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
@@ -115,13 +120,28 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
 
 def examine_opencv() -> Iterator[DoctorFinding]:
     """Check that exactly one package provides OpenCV's module `cv2`, and that the module's files are there."""
-    installed = installed_opencv()
+    if installed := installed_opencv():
+        loss = "images cannot be compared or anonymised"
+        yield from _examine_packages(
+            "OpenCV", "cv2", installed, loss=loss, cure=opencv_repair_hint(installed)
+        )
+
+
+def examine_onnx_runtime() -> Iterator[DoctorFinding]:
+    """Check the same for ONNX Runtime, whose packages for the CPU and the GPU share their files."""
+    if installed := installed_onnx_runtimes():
+        loss, cure = "portraits cannot be generated, nor photographs anonymised", onnx_runtime_repair_hint()
+        yield from _examine_packages("ONNX Runtime", "onnxruntime", installed, loss=loss, cure=cure)
+
+
+def _examine_packages(
+    title: str, module: str, installed: dict[str, str], *, loss: str, cure: str
+) -> Iterator[DoctorFinding]:
     names = " and ".join(f"{name} {version}" for name, version in installed.items())
-    if installed and getattr(find_spec("cv2"), "origin", None) is None:
-        found = f"the files of {names} are missing, so images cannot be compared or anonymised"
-        yield problem("OpenCV", found, opencv_repair_hint(installed))
+    if getattr(find_spec(module), "origin", None) is None:
+        yield problem(title, f"the files of {names} are missing, so {loss}", cure)
     elif len(installed) > 1:
-        yield warning("OpenCV", f"{names} overwrite each other's module cv2", opencv_repair_hint(installed))
+        yield warning(title, f"{names} overwrite each other's module {module}", cure)
 
 
 def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:

@@ -14,20 +14,28 @@ BLOCKS = 8
 
 
 def generator_model(
-    *, side: int = 32, dimension: int = 16, batch: int | str = "N", seed: int = 0, offset: float = 0.0
+    *,
+    side: int = 32,
+    dimension: int = 16,
+    batch: int | str = "N",
+    seed: int = 0,
+    gain: float = 1.0,
+    offset: float = 0.0,
 ) -> onnx.ModelProto:
-    """Return a generator whose nodes end in the value `images`. `offset` is added to every pixel."""
+    """Return a generator whose nodes end in the value `images`. Its values are within `gain` of `offset`."""
     weights = np.random.default_rng(seed).normal(0, dimension**-0.5, (dimension, 3 * BLOCKS**2))
     constants = {
         "weights": weights.astype(np.float32),
         "shape": np.array([-1, 3, BLOCKS, BLOCKS]),
+        "gain": np.float32(gain),
         "offset": np.float32(offset),
         "scales": np.array([1, 1, side / BLOCKS, side / BLOCKS], np.float32),
     }
     nodes = [
         helper.make_node("MatMul", ["code", "weights"], ["flat"]),
         helper.make_node("Tanh", ["flat"], ["bounded"]),
-        helper.make_node("Add", ["bounded", "offset"], ["shifted"]),
+        helper.make_node("Mul", ["bounded", "gain"], ["scaled"]),
+        helper.make_node("Add", ["scaled", "offset"], ["shifted"]),
         helper.make_node("Reshape", ["shifted", "shape"], ["small"]),
         helper.make_node("Resize", ["small", "", "scales"], ["images"]),
     ]

@@ -1,5 +1,7 @@
 import json
+import mmap
 import pickle
+import threading
 from importlib.metadata import distributions
 
 import numpy as np
@@ -11,13 +13,16 @@ from safetensors.numpy import save_file
 
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import CheckpointError, ConfigError
-from facechain.gan.faces import onnx_generator
+from facechain.gan.faces import generation, onnx_generator
 from facechain.gan.faces.generation import Renderer, default_micro_batch
 from facechain.gan.faces.load_generator import file_digest, open_any_generator
 from facechain.gan.faces.portrait_options import PortraitOptions
 from facechain.gan.faces.regenerate_image import OtherModelError, RegisteredImage, regenerate
 from facechain.gan.model.latents import latent_batch
 from facechain.gan.provenance_records import make_record, write_stages
+from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.media.system import gpus
+from support.commands import failure, output
 from support.onnx_generators import write_generator, write_portraits
 
 SEED = bytes(range(32))
@@ -98,6 +103,11 @@ def second_input(model):
     model.graph.input.append(helper.make_tensor_value_info("label", TensorProto.FLOAT, ["N", 10]))
 
 
+def flag(*, is_on):
+    return helper.make_node("Constant", [], ["flag"], value=numpy_helper.from_array(np.array(is_on)))
+
+
+DROPOUT = helper.make_node("Dropout", ["flat", "", "flag"], ["d"])
 CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
 
 
@@ -107,7 +117,14 @@ CONSTANT = elsewhere(numpy_helper.from_array(np.ones(2, np.float32)))
         (adding(noise()), "random operator RandomNormalLike"),
         (adding(branch(branch(noise()))), "random operator RandomNormalLike"),
         (in_function, "random operator RandomNormalLike"),
-        (adding(helper.make_node("Dropout", ["flat", "", "flag"], ["d"])), "random operator Dropout"),
+        (adding(DROPOUT), "random operator Dropout"),
+        (adding(flag(is_on=True), DROPOUT), "random operator Dropout"),
+        (
+            adding(branch(flag(is_on=False)), helper.make_node("Not", ["x"], ["flag"]), DROPOUT),
+            "random operator Dropout",
+        ),
+        (lambda model: setattr(model.opset_import[0], "version", 999), "Opset 999"),
+        (lambda model: setattr(model, "ir_version", 99), "g.onnx: Unsupported model IR version: 99"),
         (adding(helper.make_node("Loop", [], ["l"])), "Loop"),
         (adding(helper.make_node("Scan", [], ["l"])), "Scan"),
         (doubling_functions, "with its functions inlined"),
@@ -139,9 +156,108 @@ def test_a_files_own_functions_and_a_dropout_that_is_off_are_run(tmp_path):
     assert np.array_equal(rendered(wrapped), rendered(plain))
 
 
+@pytest.mark.parametrize(
+    "define",
+    [
+        lambda graph: graph.node.insert(0, flag(is_on=False)),
+        lambda graph: graph.initializer.append(helper.make_tensor("flag", TensorProto.BOOL, [], [False])),
+    ],
+)
+def test_a_dropout_whose_training_mode_is_the_constant_false_is_run(tmp_path, define):
+    def change(model):
+        define(model.graph)
+        ending_with("Dropout", "", "flag")(model)
+
+    plain, changed = write_generator(tmp_path / "a.onnx"), write_generator(tmp_path / "b.onnx", change)
+    assert np.array_equal(rendered(changed), rendered(plain))
+
+
+@pytest.mark.parametrize(
+    "gain, offset", [(0.5, 0.5), (0.1, 0.5), (127.5, 127.5), (131, 128), (127.5, 0), (5, 0)]
+)
+def test_another_range_of_values_is_refused(tmp_path, gain, offset):
+    assert "must be in [-1, 1]" in refusal(write_generator(tmp_path / "g.onnx", gain=gain, offset=offset))
+
+
+@pytest.mark.parametrize(
+    "case", [(1.3, 0, False), (0.1, 0, False), (0.7, 0.3, False), (0.6, 0.5, True), (2.3, 0.2, True)]
+)
+def test_only_a_doubtful_range_gets_a_warning(tmp_path, caplog, case):
+    gain, offset, is_doubtful = case
+    open_any_generator(write_generator(tmp_path / "g.onnx", gain=gain, offset=offset))
+    assert ("must be in [-1, 1]" in caplog.text) == is_doubtful
+
+
+def registered(path, pixels):
+    digest = pixel_hash(Pixels.from_array(pixels))
+    return RegisteredImage(pixel_hash=digest, model=file_digest(path), seed=SEED, index=0, micro_batch=4)
+
+
+def test_an_image_that_was_registered_with_another_range_is_still_regenerated(tmp_path):
+    path = write_generator(tmp_path / "g.onnx", gain=0.5, offset=0.5)
+    loaded, _ = open_any_generator(path, any_range=True)
+    pixels = Renderer(loaded, seed=SEED, device="cpu", micro_batch=4).render_micro_batch(0)[0]
+    assert regenerate(registered(path, pixels), generator=path, device="cpu").is_exact
+
+
+def test_only_the_registered_pixels_are_used_to_measure_rounding(tmp_path):
+    path = write_generator(tmp_path / "g.onnx")
+    generated, other = rendered(path, [0, 1])
+    rounded = generated ^ 1
+    honest, forged = (
+        regenerate(registered(path, pixels), pixels=rounded, generator=path, device="cpu")
+        for pixels in (rounded, other)
+    )
+    assert (honest.difference_levels, honest.is_within_rounding) == (1, True)
+    assert (forged.difference_levels, forged.is_within_rounding) == (None, False)
+
+
+@pytest.mark.parametrize("name", ["metadata.jsonl", "manifest.json", "stage.json", "Metadata.JSONL"])
+def test_generate_overwrites_no_file(tmp_path, capsys, name):
+    path = write_portraits(tmp_path / "model" / "p.onnx")
+    command = (
+        "generate",
+        "--generator",
+        str(path),
+        "--count",
+        "2",
+        "--device",
+        "cpu",
+        "--out",
+        str(tmp_path),
+    )
+    (tmp_path / name).write_text("mine")
+    assert f"already contains {name}" in failure(capsys, *command)[1]
+    assert (tmp_path / name).rename(tmp_path / "notes.txt").read_text() == "mine"
+    assert output(capsys, *command)["device"] == "cpu"
+
+
+@pytest.mark.parametrize("spare_mib, calls", [(10, 1), (360, 2), (100_000, 4)])
+def test_as_many_calls_run_at_once_as_fit_into_memory(tmp_path, monkeypatch, spare_mib, calls):
+    loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
+    run, arena, threads = loaded.network.outputs, [], set()
+    together = threading.Barrier(calls, timeout=60)
+
+    def hungry(**inputs):
+        if arena:
+            threads.add(threading.current_thread().name)
+            together.wait()
+        else:
+            arena.append(mmap.mmap(-1, 100 * 2**20))
+            np.frombuffer(arena[0], np.uint8).fill(1)
+        return run(**inputs)
+
+    monkeypatch.setattr(loaded.network, "outputs", hungry)
+    monkeypatch.setattr(generation, "_FITTING_CALLS", {})
+    monkeypatch.setattr(generation, "spare_memory_bytes", lambda: spare_mib * 2**20)
+    for count in (9, 8):  # the second batch cannot measure, because the memory is reused
+        renderer = Renderer(loaded, seed=SEED, device="cpu", micro_batch=1, workers=4)
+        assert [index for index, _ in renderer.render(range(count))] == list(range(count))
+        assert len(threads) == calls
+
+
 def test_other_files_get_a_message_that_names_the_cause(tmp_path, monkeypatch):
     path = write_generator(tmp_path / "g.onnx")
-    assert "must be in [-1, 1]" in refusal(write_generator(tmp_path / "levels.onnx", offset=128))
     onnx.save(onnx.load(path), tmp_path / "split.onnx", save_as_external_data=True)
     assert "external data" in refusal(tmp_path / "split.onnx")
     files = {
@@ -182,26 +298,58 @@ def test_micro_batches_of_large_images_are_bounded(tmp_path):
         rendered(write_generator(tmp_path / "g.onnx", side=1024), micro_batch=4_096)
 
 
+@pytest.fixture
+def driver(tmp_path, monkeypatch):
+    """Return the path of NVIDIA's device file, which does not exist yet."""
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
+    monkeypatch.setattr(gpus, "CONTROL_DEVICE", tmp_path / "nvidiactl")
+    onnx_generator._warn_once.cache_clear()
+    return gpus.CONTROL_DEVICE
+
+
 @pytest.mark.skipif(any(distributions(name="onnxruntime-gpu")), reason="it may have a GPU")
-def test_without_a_gpu_auto_uses_the_cpu_and_cuda_is_refused(tmp_path):
+def test_with_the_cpus_package_auto_warns_once_of_an_unused_gpu_and_cuda_is_refused(tmp_path, driver, caplog):
     loaded, _ = open_any_generator(write_generator(tmp_path / "g.onnx"))
-    assert Renderer(loaded, seed=SEED, device="auto").facts["device"] == "cpu"
+    for warnings in (0, 1, 1):
+        assert Renderer(loaded, seed=SEED, device="auto").facts["device"] == "cpu"
+        assert caplog.text.count("onnxruntime-gpu[cuda,cudnn]") == len(caplog.records) == warnings
+        driver.touch()
     with pytest.raises(ConfigError, match="no CUDA support"):
         Renderer(loaded, seed=SEED, device="cuda")
 
 
-@pytest.mark.parametrize("error, device", [(0, "cuda"), (1e-6, "cpu")])
-def test_a_gpu_draws_portraits_only_if_they_equal_the_cpus(tmp_path, monkeypatch, error, device):
+@pytest.mark.parametrize(
+    "errors, reason",
+    [
+        ({"HEURISTIC": 0}, None),
+        ({"HEURISTIC": 1e-6, "DEFAULT": 0}, None),
+        ({"HEURISTIC": 1e-6, "DEFAULT": 1e-6}, "portraits differ"),
+        ({"HEURISTIC": MemoryError}, "lower --micro-batch"),
+    ],
+)
+def test_a_gpu_draws_portraits_only_if_they_equal_the_cpus(
+    *, tmp_path, monkeypatch, driver, caplog, errors, reason
+):
     """No card is at hand, so its session is the CPU's, with an error added."""
     loaded, _ = open_any_generator(write_portraits(tmp_path / "p.onnx"))
 
     class Card:
         inputs = loaded.network.inputs
 
+        def __init__(self, settings):
+            asked.append(settings)
+            self.error = errors[settings["cudnn_conv_algo_search"]]
+
         def outputs(self, code):
-            return [np.concatenate([loaded.network(code=row[None]) for row in code]) + np.float32(error)]
+            if self.error is MemoryError:
+                raise MemoryError
+            return [np.concatenate([loaded.network(code=row[None]) for row in code]) + np.float32(self.error)]
 
     asked = []
-    monkeypatch.setattr(loaded.network, "on_cuda", lambda settings: asked.append(settings) or Card())
-    assert Renderer(loaded, seed=SEED, device="auto", micro_batch=4).facts["device"] == device
-    assert asked == [{"use_tf32": "0", "cudnn_conv_algo_search": "DEFAULT"}]
+    driver.touch()
+    monkeypatch.setattr(loaded.network, "on_cuda", Card)
+    device = Renderer(loaded, seed=SEED, device="auto", micro_batch=4).facts["device"]
+    assert asked == [{"use_tf32": "0", "cudnn_conv_algo_search": search} for search in errors]
+    assert (device, len(caplog.records)) == (("cpu", 1) if reason else ("cuda", 0))
+    assert all(reason in message for message in caplog.messages)

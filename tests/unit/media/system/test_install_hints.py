@@ -1,16 +1,20 @@
-"""Hints on installing name the running Python and the packages of an extra, and `doctor` finds a clash of OpenCVs."""
+"""Hints on installing name the running Python and the packages of an extra, and `doctor` finds a clash of packages."""
 
 import re
 import shlex
 import sys
 import tomllib
+from importlib.machinery import ModuleSpec
+from importlib.util import module_from_spec
 from pathlib import Path
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.media.anonymization.onnx_network import runtime_version
+from facechain.media.errors import MissingPackageError
 from facechain.media.system.install_hints import install_hint
-from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_opencv
+from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_onnx_runtime, examine_opencv
 
 ROOT = Path(__file__).parents[4]
 
@@ -69,3 +73,24 @@ def test_doctor_finds_that_uninstalling_one_opencv_removed_the_files_of_the_othe
     (finding,) = examine_opencv()
     assert finding.state is CheckSeverity.PROBLEM
     assert "pip install opencv-python-headless==" in finding.cure
+
+
+def test_doctor_says_how_to_keep_the_gpu_package_of_onnx_runtime(install, tmp_path, capsys) -> None:
+    install("onnxruntime", "1.32.0")
+    install("onnxruntime-gpu", "1.31.0")
+    (tmp_path / "config.toml").write_text('listen = "127.0.0.1:0"\napi = "127.0.0.1:0"\n')
+    run(["doctor", "--data-dir", str(tmp_path)])
+    out = " ".join(capsys.readouterr().out.split())
+    assert "ONNX Runtime warning onnxruntime-gpu 1.31.0 and onnxruntime 1.32.0 overwrite" in out
+    assert "pip uninstall onnxruntime-gpu onnxruntime and then: " in out
+    assert "pip install 'onnxruntime-gpu[cuda,cudnn]'" in out
+
+
+def test_an_emptied_onnx_runtime_is_a_missing_package(install, monkeypatch) -> None:
+    install("onnxruntime-gpu", "1.32.0")
+    monkeypatch.setitem(sys.modules, "onnxruntime", module_from_spec(ModuleSpec("onnxruntime", None)))
+    (finding,) = examine_onnx_runtime()
+    assert finding.state is CheckSeverity.PROBLEM
+    with pytest.raises(MissingPackageError) as caught:
+        runtime_version()
+    assert caught.value.hint == finding.cure
