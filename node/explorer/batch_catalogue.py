@@ -16,6 +16,7 @@ from typing import Final
 from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StageEntry
+from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..store.schema import Table
 
@@ -47,6 +48,7 @@ class Catalogue:
         self._tip = b""
         self._height = -1
         self._entries: list[CatalogueEntry] = []
+        self._model_labels: dict[bytes, str] = {}
 
     def newest(
         self,
@@ -80,6 +82,19 @@ class Catalogue:
         with self._lock:
             self._follow(snapshot)
             return Counter(entry.author for entry in self._entries if entry.stage_type == stage_type)
+
+    def models(self, snapshot: ChainSnapshot) -> list[tuple[CatalogueEntry, str]]:
+        """Return every model with its name and version, oldest first."""
+        with self._lock:
+            self._follow(snapshot)
+            entries = [entry for entry in self._entries if entry.stage_type == StageType.TRAINING]
+        for entry in entries:
+            stored = None if entry.id in self._model_labels else snapshot.chain.statement(entry.id)
+            if stored is not None and isinstance(stage := stored[1].decode_payload(), Stage):
+                self._model_labels[entry.id] = model_label(
+                    stage.name, dict(stage.details).get(VERSION_DETAIL)
+                )
+        return [(entry, self._model_labels.get(entry.id, "")) for entry in entries]
 
     def _follow(self, snapshot: ChainSnapshot) -> None:
         """Update the cached list of batches and provenance stages to match a snapshot's tip."""

@@ -19,6 +19,7 @@ from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_file_storage import ImageFileStore
 from ..api.views.accounts import role_entries
+from ..api.views.image_registrations import stage_summary
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
 from ..index.chain_index import Place
@@ -87,6 +88,9 @@ class Gallery:
             "images": len(clusters),
             "clusters": int((names != NO_CLUSTER).sum()),
             "public": opened.batch.public,
+            "model": stage_summary(snapshot, opened.batch.model),
+            "part": opened.batch.part_index + 1,
+            "parts": opened.batch.part_count,
             "faces": [face_view(opened, number, self._objects) for number in shown],
         }
 

@@ -15,7 +15,7 @@ from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
 from ..api.handlers.server_config_and_context import ApiContext, context_of
 from ..proofs.key_names import names_of
-from .batch_catalogue import Catalogue
+from .batch_catalogue import Catalogue, CatalogueEntry
 from .gallery_data import Gallery, clusters_of, producers_view
 from .image_grid import Page as FacePage
 from .image_grid import add_revocation_status, face_view
@@ -107,6 +107,25 @@ async def models(request: web.Request) -> web.Response:
     return await show_page(request, "models.html", models=found, total=total, number=number, pages=pages)
 
 
+async def model(request: web.Request) -> web.Response:
+    """Show one model, and a page of the batches that were made with it, newest first."""
+    model_id, context = path_hash(request, "id"), context_of(request)
+    number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
+
+    def compute(snapshot: ChainSnapshot) -> tuple[dict[str, Any], list[dict[str, Any]], int]:
+        entry, chain = snapshot.state.stage(model_id), snapshot.chain
+        if entry is None or entry.stage_type != StageType.TRAINING:
+            raise not_found(STATEMENT_NOT_FOUND, f"no model has the id {model_id.hex()}", got=model_id.hex())
+        shown, places = Gallery(snapshot, context.objects), list(chain.naming(model_id, Kind.IMAGE_BATCH))
+        newest = islice(reversed(places), (number - 1) * BATCHES_PER_PAGE, number * BATCHES_PER_PAGE)
+        card = shown.model(CatalogueEntry(entry.height, model_id, entry.author, entry.stage_type))
+        return card, [shown.batch(chain.header_at(place)[0]) for place in newest], len(places)
+
+    card, batches, total = await context.reader.view(compute)
+    pages = max(-(-total // BATCHES_PER_PAGE), 1)
+    return await show_page(request, "model.html", model=card, batches=batches, number=number, pages=pages)
+
+
 async def producers(request: web.Request) -> web.Response:
     """Show the organisations that may register images or mine blocks."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
@@ -128,6 +147,7 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
     ("GET", "/gallery", gallery),
     ("GET", "/gallery/{batch}", clusters),
     ("GET", "/models", models),
+    ("GET", "/model/{id}", model),
     ("GET", "/producers", producers),
 )
 """The routes of the gallery pages, as (method, path, handler)."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -28,6 +29,11 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
     text = render(template, path=request.path, root=root_of(request), names=names, **values)
     return web.Response(text=text, content_type="text/html")
+
+
+def node_url(request: web.Request) -> str:
+    """Return this node's address for a command that visitors copy. The page's script corrects it behind a proxy."""
+    return shlex.quote(f"{request.scheme}://{request.host}")
 
 
 def root_of(request: web.Request) -> str:

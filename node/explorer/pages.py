@@ -31,14 +31,16 @@ from ..proofs.revocation_status import RevocationReader
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
 from .batch_catalogue import Catalogue
+from .batch_labels import LabelCache
 from .block_list import BlockList
 from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held, newest_faces
-from .page_helpers import Page, as_page, root_of, show_page
+from .network_activity import chain_activity, waiting_statements
+from .page_helpers import Page, as_page, node_url, root_of, show_page
 from .rendering import static_files
-from .search import find
+from .search import find, find_models
 from .thumbnails import add_thumbnails
 
 PAGE_MAX: Final = 10_000_000
@@ -63,6 +65,7 @@ class HomePageCache:
 
 
 FIRST_PAGE: Final[web.AppKey[HomePageCache]] = web.AppKey("first-page", HomePageCache)
+LABELS: Final[web.AppKey[LabelCache]] = web.AppKey("labels", LabelCache)
 
 
 async def index(request: web.Request) -> web.Response:
@@ -119,25 +122,28 @@ async def block(request: web.Request) -> web.Response:
 
 
 async def statement(request: web.Request) -> web.Response:
-    """Show one statement and, for a batch, its images."""
+    """Show one statement. A mined batch is shown as a data set."""
     statement_id = path_hash(request, "id")
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
-    context = context_of(request)
+    context, labels, query = context_of(request), request.app[LABELS], request.query
 
-    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> tuple[Any, Any, Any]:
-        stored = snapshot.chain.statement(statement_id)
-        held = pooled.statement if stored is None else stored[1]
-        statements = () if held is None else (held,)
+    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> tuple[Any, Any, Any, Any]:
+        from .data_set import data_set_view
+
+        data = data_set_view(snapshot, statement_id, context.objects, labels, query=query, number=number)
+        statements = () if data or pooled.statement is None else (pooled.statement,)
         faces = face_page(
             statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
         )
         reasons = RevocationReader(snapshot.chain, snapshot.state).of_statement(statement_id)
-        return statement_view(snapshot, statement_id, pooled), faces, reasons
+        return statement_view(snapshot, statement_id, pooled), data, faces, reasons
 
-    view, faces, reasons = await context.statement_view(statement_id, compute)
+    view, data, faces, reasons = await context.statement_view(statement_id, compute)
     return await show_page(
         request,
-        "statement.html",
+        "batch.html" if data else "statement.html",
+        node_url=node_url(request),
+        data=data,
         statement=view,
         faces=faces,
         against=result_of(reasons).value,
@@ -158,10 +164,14 @@ async def image(request: web.Request) -> web.Response:
             return view, None, {"steps": []}, False
         view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
         trail = provenance_view(snapshot, bytes.fromhex(first["batch"]))
+        stored = snapshot.chain.statement(bytes.fromhex(first["batch"]))
+        view["is_provable"] = stored is not None and request.app[LABELS].of(snapshot, stored[1]).is_provable
         return view, first, trail, is_held(context.objects, bytes.fromhex(first["file_hash"]))
 
     view, first, trail, held = await context.reader.view(compute)
-    return await show_page(request, "image.html", image=view, first=first, trail=trail, held=held)
+    return await show_page(
+        request, "image.html", image=view, first=first, trail=trail, held=held, node_url=node_url(request)
+    )
 
 
 def _deciding_claim(image: Any) -> Any | None:
@@ -205,7 +215,7 @@ async def account(request: web.Request) -> web.Response:
 
 
 async def network(request: web.Request) -> web.Response:
-    """Show the network page: peers, roles, proposed role changes and consensus parameters.
+    """Show the network page: recent activity, peers, roles, proposed role changes and consensus parameters.
 
     The page also lists the keys that signed conflicting blocks or statements (equivocations).
     """
@@ -216,6 +226,8 @@ async def network(request: web.Request) -> web.Response:
     return await show_page(
         request,
         "network.html",
+        activity=await context.reader.view(lambda snapshot: chain_activity(snapshot, request.app[CATALOGUE])),
+        waiting=waiting_statements(context.node),
         checkpoint=stored["checkpoint"],
         roles=roles,
         proposals=proposals["proposals"],
@@ -234,6 +246,10 @@ async def search(request: web.Request) -> web.Response:
         return await show_page(request, "search.html", wanted="", found=[])
     context = context_of(request)
     found = await find(context, wanted)
+    if all(result.kind == "account" for result in found):  # no model's name can divert a height or a hash
+        found += await context.reader.view(
+            lambda snapshot: find_models(snapshot, request.app[CATALOGUE], wanted)
+        )
     if len(found) == 1:
         return web.Response(status=303, headers={"Location": root_of(request) + found[0].page})
     asked = search_of(context.node)
@@ -273,6 +289,7 @@ def add_pages(app: web.Application) -> None:
     """Add the explorer's pages, thumbnails and static files."""
     app[FIRST_PAGE] = HomePageCache()
     app[CATALOGUE] = Catalogue()
+    app[LABELS] = LabelCache()
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only
     others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detect_page.detect_form),)

@@ -1,4 +1,4 @@
-"""Resolves the text in the explorer's search field: a block height, a key's name, or a full or abbreviated hash."""
+"""Resolves the text in the explorer's search field: a height, the name of a key or model, or a full or abbreviated hash."""
 
 from __future__ import annotations
 
@@ -11,9 +11,11 @@ from typing import Final
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.accounts import role_entries
+from ..api.views.batch_parts import group_parts
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from ..store.schema import Table
+from .batch_catalogue import Catalogue
 
 FOUND_MAX: Final = 20
 DIGITS: Final = 64
@@ -26,12 +28,16 @@ _HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchResult:
-    """One search result: a block, statement, image or account."""
+    """One search result: a block, statement, image, account or model."""
 
     kind: str
-    """The type of result, which is also its page's URL prefix: `block`, `statement`, `image` or `account`."""
+    """The type of result, which is also its page's URL prefix: `block`, `statement`, `image`, `account` or `model`."""
     name: str
     """The result's identifier: a block height, or a hash or key of 64 hex digits."""
+    label: str = ""
+    """A model's name and version."""
+    author: str = ""
+    """The key that registered a model. Anyone may use any name, so it tells models of one name apart."""
 
     @property
     def page(self) -> str:
@@ -43,7 +49,7 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
     """Return the blocks, statements, images and accounts that match the text in the explorer's search field.
 
     The text is tried as a block height, then as the name of an account, and last as the beginning of a hash
-    or key.
+    or key. The whole id of a batch's group leads to its first part.
     """
     wanted = " ".join(text.split())
     if _HEIGHT.fullmatch(wanted):
@@ -60,7 +66,24 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
         digest = bytes.fromhex(start)
         if pool.get_by_id(digest) is not None or pool.dropped(digest) is not None:
             return [SearchResult(kind="statement", name=start)]
-    return await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
+    found = await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
+    if found or len(start) < DIGITS:
+        return found
+    parts = await context.reader.view(lambda snapshot: group_parts(snapshot, bytes.fromhex(start)))
+    return [SearchResult(kind="statement", name=part.hex()) for part in parts[:1]]
+
+
+def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> list[SearchResult]:
+    """Return the models whose name has every word of the text, in any letter case. Shorter names come first."""
+    words = text.casefold().split()
+    if len(text) >= DIGITS and _HASH.fullmatch(text.lower()):
+        return []  # a model named after an image's hash must not hide that the image is not registered
+    found = [
+        SearchResult(kind="model", name=entry.id.hex(), label=label, author=entry.author.hex())
+        for entry, label in catalogue.models(snapshot)
+        if all(word in label.casefold() for word in words)
+    ]
+    return sorted(found, key=lambda result: len(result.label))[:FOUND_MAX]
 
 
 def _named(snapshot: ChainSnapshot, wanted: str) -> Iterator[SearchResult]:

@@ -73,6 +73,7 @@ def visits(url):
         "batch": f"/statement/{public['id']}",
         "batch-private": f"/statement/{private['id']}",
         "batch-withdrawn": f"/statement/{withdrawn['id']}",
+        "model": f"/model/{stage('training')[0]['id']}",
         "stage": f"/statement/{stage('training')[0]['id']}",
         "account": f"/account/{public['author']}",
         "image-attested": f"/image/{faces[0]['pixel_hash']}",

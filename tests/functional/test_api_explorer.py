@@ -209,7 +209,7 @@ async def test_search_lists_what_begins_alike(monkeypatch: pytest.MonkeyPatch) -
     async with serve() as served:
         told = await register(served.node)
         listed = await served.page("/search?q=0x")  # everything begins so
-        assert "Several results begin with" in listed
+        assert "Several results match" in listed
         assert listed.count("<li>") > 10
         assert f'href="./block/{served.node.chain.tree.tip.hash.hex()}"' in listed
         assert told.batch.id.hex()[:12] in listed

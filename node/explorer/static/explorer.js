@@ -55,11 +55,18 @@ const root = document.documentElement.dataset.root;
   for (const hint of document.querySelectorAll("[data-drop-hint]")) hint.hidden = false;
 }
 
-// Long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.
-for (const code of document.querySelectorAll(".full")) {
-  if (!/^[0-9a-f]{64,}$/.test(code.textContent)) continue;
+// Behind a proxy, only the browser knows the address that a command must name.
+for (const place of document.querySelectorAll("[data-node-url]")) {
+  const { origin, pathname } = new URL(root, location.href);
+  const url = origin + pathname.replace(/\/$/, "");
+  place.textContent = /^[\w:/.-]+$/.test(url) ? url : `'${url.replaceAll("'", "%27")}'`;
+}
+
+// Commands and long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.
+for (const code of document.querySelectorAll(".full, .command code")) {
+  if (code.matches(".full") && !/^[0-9a-f]{64,}$/.test(code.textContent)) continue;
   const button = Object.assign(document.createElement("button"), { type: "button", className: "copy", textContent: "Copy" });
-  button.setAttribute("aria-label", `Copy ${code.textContent.slice(0, 8)}…`);
+  button.setAttribute("aria-label", `Copy ${code.textContent.slice(0, code.matches(".full") ? 8 : 15)}…`);
   button.addEventListener("click", async () => {
     getSelection().selectAllChildren(code);
     if (navigator.clipboard) await navigator.clipboard.writeText(code.textContent);

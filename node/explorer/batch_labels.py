@@ -1,0 +1,119 @@
+"""Works out the labels of a batch's images from the chain, so that its page can count and filter them.
+
+Every record names a cluster. The person and the attributes of a public portrait follow from the batch's seed and
+the options in its generation stage. No generator runs here, so they say what was requested, not what was drawn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from threading import Lock
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from ...consensus.audit.model_terms import DECLARED_ORIGIN
+from ...consensus.enums_and_permissions import StageType
+from ...consensus.payloads import ImageBatch
+from ...consensus.statement import BatchHeader, Statement
+from ...media.errors import ConfigError
+from ...media.portraits.labels import person_attributes, portrait_request
+from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
+from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.views.image_registrations import stage_summary
+from ..api.views.provenance import provenance_view
+from ..bounded_dict import put_bounded
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+CLUSTER: Final = "cluster"
+PERSON: Final = "person"
+PARTS_KEPT: Final = 128
+"""Number of statements whose labels are cached. An image takes 12 bytes, and a statement usually has up to 10,000."""
+
+_RECORD: Final = [("hashes", "V64"), ("index", ">u4"), ("cluster", ">u2")]
+_POSITIONS: Final = {
+    name: {value: at for at, value in enumerate(values)} for name, values in ATTRIBUTES.items()
+}
+
+Column: TypeAlias = "NDArray[np.unsignedinteger[Any]]"
+
+
+class PartLabels:
+    """The labels of the images that one statement registers. Attributes are computed when they are first needed."""
+
+    def __init__(self, snapshot: ChainSnapshot, statement: Statement) -> None:
+        import numpy as np
+
+        payload = ImageBatch.decode(statement.payload)
+        records = np.frombuffer(payload.records.packed, _RECORD)
+        self.clusters = records["cluster"].astype(np.uint16)
+        self._indices = records["index"].astype(np.uint32)
+        self._attributes: dict[str, Column] = {}
+        self.recipe: PortraitRecipe | None = None
+        """The published seed and options. None for a private batch, and for images that are not portraits."""
+        details = _generation_details(snapshot, statement.id)
+        if payload.seed is not None and DECLARED_ORIGIN not in details.items():
+            with suppress(ConfigError):
+                self.recipe = PortraitRecipe(seed=payload.seed, options=PortraitOptions.from_details(details))
+        self.is_provable = self.recipe is not None and _names_portraits(snapshot, statement.header.batch)
+        """Whether any auditor has all that is needed to generate the images again."""
+
+    def column(self, name: str) -> Column:
+        """Return a number for each image: its cluster, its person, or the position of its value in `ATTRIBUTES`.
+
+        Raises:
+            KeyError: the images have no such label.
+        """
+        import numpy as np
+
+        if name == CLUSTER:
+            return self.clusters
+        if self.recipe is None:
+            raise KeyError(name)
+        if name == PERSON:
+            return self._indices // np.uint32(self.recipe.options.per_person)
+        if name not in self._attributes:
+            seed, options = self.recipe.seed, self.recipe.options
+            if name in PERSON_ATTRIBUTES:
+                people, person_of_image = np.unique(self.column(PERSON), return_inverse=True)
+                table = _table(person_attributes(seed, person, options) for person in people.tolist())
+                self._attributes |= {key: column[person_of_image] for key, column in table.items()}
+            else:
+                indices = self._indices.tolist()
+                self._attributes |= _table(portrait_request(seed, at, options).attributes for at in indices)
+        return self._attributes[name]
+
+
+class LabelCache:
+    """Keeps labels by statement id. The id fixes records, seed and stages, so no entry goes stale. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._parts: dict[bytes, PartLabels] = {}
+        self._lock = Lock()
+
+    def of(self, snapshot: ChainSnapshot, statement: Statement) -> PartLabels:
+        """Return the labels of a batch statement that is on the chain."""
+        labels = self._parts.get(statement.id) or PartLabels(snapshot, statement)
+        with self._lock:
+            put_bounded(self._parts, statement.id, labels, PARTS_KEPT, refresh=True)
+        return labels
+
+
+def _table(rows: Iterable[Mapping[str, str]]) -> dict[str, Column]:
+    import numpy as np
+
+    listed = list(rows)
+    return {name: np.array([_POSITIONS[name][row[name]] for row in listed], np.uint8) for name in listed[0]}
+
+
+def _generation_details(snapshot: ChainSnapshot, batch: bytes) -> Mapping[str, str]:
+    steps = provenance_view(snapshot, batch)["steps"]
+    return next((step["details"] for step in steps if step["step"] == StageType.GENERATION.label), {})
+
+
+def _names_portraits(snapshot: ChainSnapshot, header: BatchHeader | None) -> bool:
+    model = stage_summary(snapshot, header.model) if header is not None and header.micro_batch else None
+    return isinstance(model, dict) and model.get("artifact") == PORTRAITS_SHA256.hex()

@@ -1,0 +1,180 @@
+"""Prepares a batch's page, which presents all parts of the batch as one data set that visitors can filter."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import urlencode
+
+import numpy as np
+
+from ...consensus.image_records import NO_CLUSTER
+from ...media.portraits.labels import portrait_request
+from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.error_responses import bad_request
+from ..api.base.image_file_storage import ImageFileStore
+from ..api.base.limits import FACES_PER_PAGE
+from ..api.base.parameters import read_uint
+from ..api.views.batch_parts import group_parts
+from ..api.views.image_registrations import stage_summary
+from ..index.chain_index import Place
+from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
+from .image_grid import Page, add_revocation_status, face_view
+from .revocation_status import ImageStatuses
+
+PARTS_JOINED_MAX: Final = 25
+"""A batch with more parts is shown one part at a time, which limits the work that one request can cause."""
+CLUSTERS_LISTED_MAX: Final = 1_000
+"""With more clusters, visitors type a number instead of choosing from a list."""
+PEOPLE_PER_PAGE: Final = 12
+FACES_PER_ROW: Final = 8
+NUMBER_MAX: Final = 2**32 - 1
+
+
+def read_filters(query: Mapping[str, str]) -> dict[str, int]:
+    """Return the labels that a query asks for, as the numbers of `PartLabels.column`. An empty value means any.
+
+    Raises:
+        ApiProblem: 400, a value is unknown.
+    """
+    wanted = {
+        name: read_uint(query[name], name, maximum=NUMBER_MAX)
+        for name in (CLUSTER, PERSON)
+        if query.get(name)
+    }
+    for name, values in ATTRIBUTES.items():
+        if text := query.get(name, "").lower().replace(" ", "+"):  # a typed `70+` arrives with a space
+            if text not in values:
+                raise bad_request(name, expected=f"one of {', '.join(values)}", got=query[name][:80])
+            wanted[name] = list(values).index(text)
+    return wanted
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Part:
+    place: Place
+    labels: PartLabels
+
+
+class DataSet:
+    """The images of a batch's parts, numbered from 0 across the parts."""
+
+    def __init__(
+        self, snapshot: ChainSnapshot, objects: ImageFileStore | None, parts: Sequence[_Part]
+    ) -> None:
+        self._snapshot, self._objects, self._parts = snapshot, objects, parts
+        self._starts = np.cumsum([0, *(len(part.labels.clusters) for part in parts)])
+        self._statuses = ImageStatuses(snapshot)
+        recipes = {part.labels.recipe for part in parts}
+        self._recipe = recipes.pop() if len(recipes) == 1 else None
+
+    def _column(self, name: str) -> Column:
+        return np.concatenate([part.labels.column(name) for part in self._parts])
+
+    def summary(self) -> dict[str, Any]:
+        """Return the numbers of images and people, and how the images divide into clusters and attributes."""
+        clusters, sizes = np.unique(self._column(CLUSTER), return_counts=True)
+        counted = dict(zip(clusters.tolist(), sizes.tolist(), strict=True))
+        counted.pop(NO_CLUSTER, None)
+        return {
+            "images": int(self._starts[-1]),
+            "people": len(np.unique(self._column(PERSON))) if self._recipe else None,
+            "clusters": counted,
+            "lists_clusters": len(counted) <= CLUSTERS_LISTED_MAX,
+            "attributes": ATTRIBUTES if self._recipe else {},
+            "make_up": {name: self._counts(name) for name in PERSON_ATTRIBUTES if self._recipe},
+        }
+
+    def _counts(self, name: str) -> dict[str, int]:
+        counts = np.bincount(self._column(name), minlength=len(ATTRIBUTES[name]))
+        return dict(zip(ATTRIBUTES[name], counts.tolist(), strict=True))
+
+    def browse(self, wanted: Mapping[str, int], number: int) -> dict[str, Any]:
+        """Return page `number` of the images with the `wanted` labels. Labels that the batch lacks are ignored.
+
+        If a person has several images, each gets a row, and `people_rows` is filled instead of `page.faces`.
+        """
+        wanted = {name: value for name, value in wanted.items() if self._recipe or name == CLUSTER}
+        is_wanted = np.ones(self._starts[-1], bool)
+        for name, value in wanted.items():
+            is_wanted &= self._column(name) == value
+        images = is_wanted.nonzero()[0]
+        faces, rows = [], []
+        if self._recipe and self._recipe.options.per_person > 1 and PERSON not in wanted:
+            person_of_image = self._column(PERSON)[images]
+            people = np.unique(person_of_image)
+            number, pages, shown = _paginate(len(people), PEOPLE_PER_PAGE, number)
+            for person in people[shown]:
+                own = images[person_of_image == person].tolist()
+                rows.append({"images": len(own), "faces": self._faces(own[:FACES_PER_ROW])})
+        else:
+            number, pages, shown = _paginate(len(images), FACES_PER_PAGE, number)
+            faces = self._faces(images[shown].tolist())
+        chosen = {
+            name: list(ATTRIBUTES[name])[at] if name in ATTRIBUTES else at for name, at in wanted.items()
+        }
+        return {
+            "page": Page(faces=faces, number=number, pages=pages, total=len(images)),
+            "people_rows": rows,
+            "chosen": chosen,
+            "query": f"{urlencode(chosen)}&" if chosen else "",
+        }
+
+    def _faces(self, images: Sequence[int]) -> list[dict[str, Any]]:
+        faces, recipe = [], self._recipe
+        for image in images:
+            part = int(np.searchsorted(self._starts, image, side="right")) - 1
+            opened = self._snapshot.batches.open(self._snapshot.chain, self._parts[part].place)
+            if opened is not None:
+                face = face_view(opened, image - int(self._starts[part]), self._objects)
+                if recipe:
+                    face["request"] = portrait_request(recipe.seed, face["generator_index"], recipe.options)
+                faces.append(face)
+        add_revocation_status(faces, self._statuses)
+        return faces
+
+
+def _paginate(total: int, per_page: int, number: int) -> tuple[int, int, slice]:
+    """Return the page's number, which is at most the last, the number of pages, and the items on that page."""
+    pages = max(-(-total // per_page), 1)
+    number = min(number, pages)
+    return number, pages, slice((number - 1) * per_page, number * per_page)
+
+
+def data_set_view(
+    snapshot: ChainSnapshot,
+    statement_id: bytes,
+    objects: ImageFileStore | None,
+    labels: LabelCache,
+    *,
+    query: Mapping[str, str],
+    number: int,
+) -> dict[str, Any] | None:
+    """Return the template values of a batch's page, or None unless the statement is a mined batch with its records."""
+    stored = snapshot.chain.statement(statement_id)
+    if stored is None or (header := stored[1].header.batch) is None:
+        return None
+    ids = group_parts(snapshot, statement_id)
+    found = list(filter(None, map(snapshot.chain.statement, ids))) if len(ids) <= PARTS_JOINED_MAX else []
+    is_whole = len(found) == header.part_count
+    found = found if is_whole else [stored]
+    data = DataSet(
+        snapshot, objects, [_Part(place=at, labels=labels.of(snapshot, part)) for at, part in found]
+    )
+    model = stage_summary(snapshot, header.model)
+    return {
+        **data.summary(),
+        **data.browse(read_filters(query), number),
+        # If these images were registered before, the group's id leads to that registration and not to this one.
+        "id": (
+            header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id
+        ).hex(),
+        "is_whole": is_whole,
+        "parts": [part.id.hex() for _, part in found],
+        "model": model,
+        "filter": stage_summary(snapshot, header.filter),
+        "publication": snapshot.files.publication_at(snapshot.chain, stored[0]).value,
+        "is_provable": all(labels.of(snapshot, part).is_provable for _, part in found),
+    }
