@@ -122,6 +122,8 @@ class LmdbStore(Store):
             while True:
                 writer: LmdbWriter | None = None
                 try:
+                    # The snapshot of a killed reader would keep every later write from reusing pages.
+                    self._environment.reader_check()
                     with self._environment.begin(write=True) as transaction:
                         writer = LmdbWriter(transaction, self._databases, self._folder)
                         return self._attempt(change, writer)
@@ -170,7 +172,6 @@ class LmdbStore(Store):
             raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; prune it")
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
         with self._gate.alone(), translated_errors(self._folder):
-            self._environment.reader_check()  # stale readers of killed tools would block the reuse of pages
             self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
 
 

@@ -322,3 +322,17 @@ def test_errors_that_are_kept_hold_no_place_of_a_reader(tmp_path: Path) -> None:
         assert all(error.__traceback__ is not None for error in kept)
         with store.read() as reader:
             assert reader.get(Table.META, b"key") is None
+
+
+def test_a_killed_reader_does_not_make_the_store_grow(tmp_path: Path) -> None:
+    reader = (
+        "import lmdb, os, sys; held = lmdb.open(sys.argv[1], readonly=True).begin(); os.kill(os.getpid(), 9)"
+    )
+    with LmdbStore.open(tmp_path) as store:
+        for _ in range(10):
+            put(store, b"a", os.urandom(8))
+        assert subprocess.run([sys.executable, "-c", reader, tmp_path], check=False).returncode == -9
+        before = (tmp_path / DATA_NAME).stat().st_size
+        for _ in range(50):
+            put(store, b"a", os.urandom(8))
+        assert (tmp_path / DATA_NAME).stat().st_size == before
