@@ -9,8 +9,11 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
+import os
 import sys
+import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from datetime import datetime
 from logging.handlers import RotatingFileHandler
@@ -24,6 +27,10 @@ REPEAT_SECONDS = 60.0
 IS_NEWS = "facechain_is_news"
 REPEATS_KEPT = 256
 """Maximum number of distinct messages that the filter for repeated warnings remembers."""
+QUEUED_LINES_MAX = 4_096
+"""Most lines that wait for a slow reader of standard error. Beyond that, the oldest are dropped."""
+FLUSH_SECONDS = 1.0
+"""How long a node that stops waits for that reader."""
 
 _LINE = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
 
@@ -52,7 +59,7 @@ class JsonFormatter(LineFormatter):
 
 
 class TolerantFileHandler(RotatingFileHandler):
-    """Writes a rotating log file, silently skipping lines that cannot be written. Standard error still gets all lines."""
+    """Writes a rotating log file, silently skipping lines that cannot be written."""
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
         """Ignore disk errors, instead of printing a traceback for each lost line."""
@@ -65,6 +72,71 @@ class TolerantFileHandler(RotatingFileHandler):
             if self.stream is not None:
                 self.stream.close()
                 self.stream = None  # the next line opens the new file
+
+
+class NonBlockingHandler(logging.Handler):
+    """Writes lines to a file descriptor from its own thread, so that a stalled reader cannot stall the node.
+
+    `QueueListener` with a `StreamHandler` would not do: its blocked thread holds the locks of the handler and
+    of the stream, which the interpreter needs to exit.
+    """
+
+    def __init__(self, descriptor: int, *, encoding: str = "utf-8") -> None:
+        super().__init__()
+        self._descriptor, self._encoding = descriptor, encoding
+        self._lines: deque[str] = deque(maxlen=QUEUED_LINES_MAX)
+        self._dropped = 0
+        self._is_writing = False
+        self._changed = threading.Condition()
+        threading.Thread(target=self._write_lines, name="log writer", daemon=True).start()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            line = self.format(record)
+        except Exception:  # noqa: BLE001 - as in every handler, a bad message must not fail its caller
+            self.handleError(record)
+            return
+        with self._changed:
+            self._dropped += len(self._lines) == self._lines.maxlen
+            self._lines.append(line)
+            self._changed.notify_all()
+
+    def flush(self) -> None:
+        """Wait until all lines are written, but for at most `FLUSH_SECONDS`."""
+        with self._changed:
+            self._changed.wait_for(lambda: not self._lines and not self._is_writing, FLUSH_SECONDS)
+
+    def _write_lines(self) -> None:
+        while True:
+            data = "".join(f"{line}\n" for line in self._take_lines()).encode(
+                self._encoding, "backslashreplace"
+            )
+            with contextlib.suppress(OSError):  # the reader is gone, and the log file has the lines
+                while data:
+                    data = data[os.write(self._descriptor, data) :]
+
+    def _take_lines(self) -> list[str]:
+        """Wait for lines and return them, after a warning if older ones were dropped."""
+        with self._changed:
+            self._is_writing = False
+            self._changed.notify_all()
+            self._changed.wait_for(lambda: self._lines)
+            lines, dropped = list(self._lines), self._dropped
+            self._lines.clear()
+            self._is_writing, self._dropped = True, 0
+        if dropped:
+            text = f"{dropped} lines were dropped because standard error was not read; node.log has them"
+            lines.insert(
+                0, self.format(logging.LogRecord(__name__, logging.WARNING, "", 0, text, None, None))
+            )
+        return lines
+
+
+def _standard_error_handler() -> logging.Handler:
+    try:
+        return NonBlockingHandler(sys.stderr.fileno(), encoding=sys.stderr.encoding)
+    except (AttributeError, OSError, ValueError):  # it is closed, or a program replaced it with a buffer
+        return logging.StreamHandler(sys.stderr)
 
 
 def drop_malformed_requests(record: logging.LogRecord) -> bool:
@@ -120,12 +192,19 @@ def reopen_log_files() -> None:
             handler.reopen()
 
 
+def flush_log() -> None:
+    """Write the queued lines, so that they come before a command's last message."""
+    for handler in logging.getLogger("facechain").handlers:
+        if isinstance(handler, NonBlockingHandler):
+            handler.flush()
+
+
 def start_logging(path: Path, *, level: str, as_json: bool) -> None:
     """Send this process's log to the file `path` and to standard error."""
     formatter = JsonFormatter() if as_json else LineFormatter(_LINE)
     handlers: tuple[logging.Handler, ...] = (
         TolerantFileHandler(path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"),
-        logging.StreamHandler(sys.stderr),
+        _standard_error_handler(),
     )
     logging.getLogger("aiohttp.server").addFilter(drop_malformed_requests)
     root = logging.getLogger("facechain")
@@ -135,4 +214,8 @@ def start_logging(path: Path, *, level: str, as_json: bool) -> None:
         handler.setFormatter(formatter)
         handler.addFilter(repeats)
         root.addHandler(handler)
-        logging.getLogger("asyncio").addHandler(handler)
+        for library in ("asyncio", "aiohttp", "py.warnings"):
+            logging.getLogger(library).addHandler(handler)
+    # Warnings and the logs of other libraries would otherwise be written directly, and could block.
+    logging.captureWarnings(capture=True)
+    logging.lastResort = handlers[-1]

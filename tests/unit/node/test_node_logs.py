@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import logging
+import os
+import subprocess
 import sys
 import time
 from datetime import UTC, datetime, timedelta
@@ -13,8 +15,10 @@ import pytest
 from aiohttp.http_exceptions import BadHttpMessage, LineTooLong
 
 from facechain.node.node_logs import (
+    QUEUED_LINES_MAX,
     JsonFormatter,
     LineFormatter,
+    NonBlockingHandler,
     RepeatFilter,
     TolerantFileHandler,
     drop_malformed_requests,
@@ -82,3 +86,36 @@ def test_a_repeated_warning_is_written_once_a_minute_with_a_count() -> None:
     now[0] = 61.0
     assert said("accept failed") == "accept failed (repeated 3 more times since it was last logged)"
     assert said("accept failed") is None
+
+
+def test_lines_that_nobody_reads_are_dropped_and_counted() -> None:
+    reading, writing = os.pipe()
+    handler, count = NonBlockingHandler(writing), 3 * QUEUED_LINES_MAX
+    for number in range(count):
+        handler.handle(logging.LogRecord("facechain", logging.INFO, "", 1, f"{number:0100}", None, None))
+    written = dropped = 0
+    with os.fdopen(reading) as pipe, os.fdopen(writing, "w"):
+        while (line := pipe.readline()) != f"{count - 1:0100}\n":
+            if "were dropped" in line:
+                dropped += int(line.split()[0])
+            else:
+                written += 1
+    assert dropped
+    assert written + dropped == count - 1
+
+
+def test_a_process_whose_standard_error_is_not_read_still_exits(tmp_path: Path) -> None:
+    program = """
+import logging, sys, warnings
+from facechain.node.node_logs import start_logging
+start_logging(sys.argv[1], level="info", as_json=False)
+for name in ("facechain.node", "aiohttp.server", "botocore"):
+    logging.getLogger(name).error("x" * 2**20)
+warnings.warn("the last line")
+"""
+    reading, writing = os.pipe()
+    with os.fdopen(reading), os.fdopen(writing, "w") as unread:
+        subprocess.run(
+            [sys.executable, "-c", program, tmp_path / "log"], stderr=unread, timeout=60, check=True
+        )
+    assert "the last line" in (tmp_path / "log").read_text()
