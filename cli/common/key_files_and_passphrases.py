@@ -140,6 +140,29 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     return info
 
 
+def only_key(data_dir: DataDir) -> str:
+    """Return the name of the data directory's only key, and say so. Raises UsageError if it has none or several."""
+    from ...node.keys.keystore import Keystore
+
+    names = Keystore(data_dir.keys).names()
+    if len(names) != 1:
+        raise UsageError(
+            "a key is needed to sign the batch", advice=f"name it with --key; {available_keys(data_dir)}"
+        )
+    say(f"signing with {names[0]}, the only key in {data_dir.root}")
+    return names[0]
+
+
+def available_keys(data_dir: DataDir) -> str:
+    """Name the keys of the data directory, for the error about a missing --key."""
+    from ...node.keys.keystore import Keystore
+
+    names = Keystore(data_dir.keys).names()
+    if not names:
+        return f"{data_dir.root} has no key, so create one with: facechain key new NAME"
+    return f"{data_dir.root} has the key{'s' * (len(names) > 1)} {', '.join(names)}"
+
+
 def public_key(data_dir: DataDir, text: str) -> bytes:
     """Return the public key for `text`: 64 hex digits, a file with a public key, or a key's name or file."""
     from ...consensus.base.ed25519 import check_public_key

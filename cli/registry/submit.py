@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.declared_model_options import model_options
+from ..common.key_files_and_passphrases import only_key
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -62,14 +63,14 @@ __all__ = (
 @click.option(
     "--resume",
     is_flag=True,
-    help="Continue all unfinished batches in the outbox, and send the images that marking clients left there.",
+    help="Continue the batches in the outbox that are unfinished or that the node has lost, and send the images that marking clients left there.",
 )
 @click.option(
     "--key",
     metavar="NAME",
     envvar="FACECHAIN_KEY",
     show_envvar=True,
-    help="Key to sign with: its name, or the path of a key file.",
+    help="Key to sign with: its name, or the path of a key file.  [default: the only key of the data directory]",
 )
 @click.option(
     "--unpublished",
@@ -126,8 +127,8 @@ def submit(
 ) -> None:
     """Register a batch of images on the chain.
 
-    Give --batch and --key. The key needs the role submitter or producer. The images become public, with
-    their metadata, unless you choose one of the privacy options.
+    Give --batch, and --key if you have several. The key needs the role submitter or producer. The images
+    become public, with their metadata, unless you choose one of the privacy options.
 
     The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
     command is interrupted, continue with --resume. Submitting the same images again returns the existing
@@ -151,11 +152,9 @@ def submit(
             say(f"warning: {warning}")
         _emit_plan(plan_batch(folder, draft, _genesis(target)), as_json=as_json)
         return
-    if key is None:
-        raise UsageError("a key is needed to sign the batch", advice="name it with --key")
     submit_batch_folder(
         batch,
-        key=key,
+        key=only_key(target.data_dir) if key is None else key,
         target=target,
         wait=wait,
         private=private,

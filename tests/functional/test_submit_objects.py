@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.node import http_server
 from facechain.node.client.submitting import file_upload
-from support.commands import Capture, output
+from support.commands import Capture, failure, output
 from support.submitting import images, serve, submit
 
 MANY = {"/v1/objects", "/v1/objects/missing"}
@@ -46,3 +47,13 @@ def test_a_node_that_has_lost_a_batch_gets_its_images_again(data_dir, tmp_path, 
         finally:
             node.__exit__(None, None, None)
         assert len(list(held.glob("??/*"))) == 3
+
+
+def test_the_only_key_signs_and_several_are_listed(keeper, data_dir, tmp_path, capsys):
+    command = ["submit", "--batch", str(images(tmp_path / "images"))]
+    assert "has the keys sam, stranger" in failure(capsys, *command)[1]
+    (data_dir / "keys/stranger.pem").unlink()
+    assert run(command) == 0
+    assert "signing with sam, the only key" in capsys.readouterr().err
+    (data_dir / "keys/sam.pem").unlink()
+    assert "facechain key new" in failure(capsys, *command)[1]
