@@ -13,7 +13,7 @@ import click
 
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
-from ..common.options import examples, file_option, list_option, node_settings_options, passphrase_file_option
+from ..common.options import examples, list_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
 from ..help_pages import USUAL, SectionedCommand
 from .api_token_commands import token
@@ -21,7 +21,6 @@ from .hidden_images import picture
 from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
-    from ...consensus.params import Genesis
     from ...node.service import NodeKeys
     from ...node.settings.config import NodeConfig
 
@@ -40,22 +39,32 @@ node.add_command(picture)
 @node.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--genesis", "--peers", "--data-dir"],
+        USUAL: ["--genesis", "--network-id", "--peers", "--data-dir"],
         "Addresses": ["--listen", "--advertise", "--api"],
         "Mining": ["--mine", "--mining-key", "--passphrase-file", "--mining-workers"],
         "Settings and log": ["--config", "--print-config", "--log-level", "--log-json"],
     },
     epilog=examples(
         "facechain node start --genesis genesis.json --peers 192.0.2.1:7440,node.example.org:7440",
+        "facechain node start --genesis https://node.example.org --network-id ID --peers node.example.org",
         "facechain node start --mine --mining-key alice --passphrase-file /run/secrets/alice",
         "facechain node start --print-config",
     ),
 )
 @node_settings_options
-@file_option(
-    "--genesis", help="The network's genesis file. The first start copies it into the data directory."
+@click.option(
+    "--genesis",
+    type=click.Path(dir_okay=False),
+    metavar="FILE|URL",
+    help="The network's genesis file, or the URL of one of its nodes. The first start copies the genesis into the data directory.",
 )
-@list_option("--peers", separator=",", metavar="HOST:PORT,…", help="Peers to stay connected to. Repeatable.")
+@click.option("--network-id", metavar="ID", help="The id that the genesis must have. Needed with a URL.")
+@list_option(
+    "--peers",
+    separator=",",
+    metavar="HOST[:PORT],…",
+    help="Peers to stay connected to. The default port is 7440. Repeatable.",
+)
 @click.option(
     "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
 )
@@ -83,8 +92,9 @@ node.add_command(picture)
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
     """Start a node, and run it until Ctrl-C or SIGTERM.
 
-    The first start needs --genesis, the file that defines the network. Get it from the network's operators,
-    or create one with `facechain network init`. To try things out, `facechain testnet up` is quicker.
+    The first start needs --genesis: the file that defines the network, or a node's URL with --network-id. Get
+    them from the network's operators, or create a network with `facechain network init`. To try things out,
+    `facechain testnet up` is quicker.
 
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
@@ -103,38 +113,25 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
-    from ...node.node_logs import start_logging
+    from ...node.client.joining import obtain_genesis
+    from ...node.node_logs import flush_log, start_logging
     from ...node.run import run_node
     from ...node.settings.network_filesystem_warning import warn_of_share
     from ...node.settings.signing_certificates import is_certificate_named
     from ...node.upload_registration import MarkingClients, register
 
     config.layout.create()
-    genesis = _genesis(config)
+    genesis = obtain_genesis(config)
     keys = _keys(config, passphrases)
     marking = MarkingClients(config, genesis.network_id)
     if is_certificate_named(config):
         marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
     warn_of_share(config.layout.store)
-    run_node(config, genesis, keys, register=register, marking=marking)
-
-
-def _genesis(config: NodeConfig) -> Genesis:
-    """Read the genesis file, and copy it into the data directory so that later starts need no `--genesis`."""
-    from ...node.settings.genesis_file import GenesisDocument, read_genesis, write_document
-
-    if not config.genesis_file.exists():
-        raise UsageError(
-            f"the genesis file {config.genesis_file} does not exist",
-            advice="pass your network's file with --genesis, or create a network with: facechain network "
-            "init",
-        )
-    genesis = read_genesis(config.genesis_file)
-    own = config.layout.genesis_file
-    if not own.exists():
-        write_document(own, GenesisDocument.of(genesis))
-    return genesis
+    try:
+        run_node(config, genesis, keys, register=register, marking=marking)
+    finally:
+        flush_log()
 
 
 def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:

@@ -36,9 +36,13 @@ from .value_types import (
     ENDPOINT,
     FLAG,
     KEY,
+    NETWORK_ID,
     ORIGIN,
     PATH,
+    PATH_OR_URL,
     PATTERN,
+    PEER,
+    PEER_PORT,
     PINNED,
     URL,
     URLS,
@@ -95,11 +99,16 @@ class NodeConfig:
             "about": "the folder in which the node keeps its store, keys and settings; default: the user's data folder, ~/.local/share/facechain on Linux",
         },
     )
-    genesis: Path | None = _setting(
-        None, PATH, "the genesis file that defines the network; default: genesis.json in the data directory"
+    genesis: Path | str | None = _setting(
+        None,
+        PATH_OR_URL,
+        "the genesis file that defines the network, or the URL of a node that serves it; default: genesis.json in the data directory",
+    )
+    network_id: bytes | None = _setting(
+        None, NETWORK_ID, "the id that the genesis must have; needed if `genesis` is a URL"
     )
     listen: Endpoint = _setting(
-        Endpoint(host="0.0.0.0", port=7440),  # noqa: S104 - a peer is meant to be reached
+        Endpoint(host="0.0.0.0", port=PEER_PORT),  # noqa: S104 - a peer is meant to be reached
         ENDPOINT,
         "the address on which the node accepts connections from peers",
     )
@@ -132,7 +141,7 @@ class NodeConfig:
         (), listed(ORIGIN), "origins whose web pages may read the API (CORS); * allows all"
     )
     peers: tuple[Endpoint, ...] = _setting(
-        (), listed(ENDPOINT), "peers that the node always stays connected to"
+        (), listed(PEER), "peers that the node always stays connected to; the default port is 7440"
     )
     max_inbound: int = _setting(
         64, whole(0, CONNECTIONS_MAX), "how many connections peers may open to this node"
@@ -176,6 +185,11 @@ class NodeConfig:
         "how to search for nonces. `auto` takes machine code if the extra `mining` is installed, and otherwise `hashlib`, a loop in Python. `cuda` uses an NVIDIA card, and needs the extra `producer` and a C compiler. `facechain mine bench` compares them. If the backend that you name fails, the node mines with `hashlib`, and the log, `node status` and `doctor` say why",
     )
     mining_workers: int = _setting(1, whole(1, WORKERS_MAX), "how many processes search for nonces")
+    mining_pacing: bool = _setting(
+        default=True,
+        kind=FLAG,
+        about="whether the miner keeps to the block interval, so that the difficulty stays low; test networks and a fixed difficulty are never paced",
+    )
     minimum_chainwork: int = _setting(
         0, CHAINWORK, "the node does not store a chain of headers with less total work than this"
     )
@@ -231,8 +245,8 @@ class NodeConfig:
 
     @property
     def genesis_file(self) -> Path:
-        """The path of the genesis file: the setting `genesis`, or its default."""
-        return self.genesis or self.layout.genesis_file
+        """The path of the genesis file: the setting `genesis` unless that is a URL, or else its default."""
+        return self.genesis if isinstance(self.genesis, Path) else self.layout.genesis_file
 
     @property
     def certificate_files(self) -> tuple[Path, Path]:

@@ -39,6 +39,10 @@ MAX_FILE_BYTES: Final = 524_288
 HASH_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
 BITS_BYTES: Final = 4
+MISSING_GENESIS_ADVICE: Final = (
+    "pass your network's file with --genesis, or join with: facechain node start --genesis URL --network-id ID "
+    "--peers HOST (the network page of a node's explorer shows it), or create a network with: facechain network init"
+)
 FILE_MODE: Final = 0o644
 MAX_DIGITS: Final = 20
 UINT_MAX: Final = 2**64 - 1

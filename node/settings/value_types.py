@@ -18,6 +18,7 @@ from typing import Any, Final, Self
 from urllib.parse import urlsplit
 
 PORT_MAX: Final = 65_535
+PEER_PORT: Final = 7440
 HOST_CHARACTERS_MAX: Final = 253
 CHAINWORK_BYTES: Final = 32
 HASH_BYTES: Final = 32
@@ -49,6 +50,16 @@ class Endpoint:
         if len(host) > HOST_CHARACTERS_MAX or not _HOST.fullmatch(host):
             raise ValueError(text)
         return cls(host=host, port=int(port))
+
+    @classmethod
+    def parse_peer(cls, text: str) -> Self:
+        """Read a peer's address as `parse` does, with the default port if it has none."""
+        host = text.strip()
+        if not re.search(r":[0-9]{4}$", host):  # after an IPv6 address, that may be meant as a port
+            with suppress(ValueError):
+                return cls(host=str(IPv6Address(host)), port=PEER_PORT)
+        lacks_port = host.endswith("]") or (":" not in host and not host.isdigit())
+        return cls.parse(f"{host}:{PEER_PORT}" if lacks_port else host)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -185,6 +196,10 @@ def _endpoint_fault(text: str) -> str:
     return "the host is neither a name nor an address"
 
 
+def _peer_fault(text: str) -> str:
+    return _endpoint_fault(text if ":" in text or text.strip().isdigit() else f"{text}:{PEER_PORT}")
+
+
 def _pattern_fault(text: str) -> str:
     given = text.strip()
     with suppress(ValueError):
@@ -244,6 +259,11 @@ def _path(value: object) -> Path:
     return path.expanduser()
 
 
+def _path_or_url(value: object) -> Path | str:
+    is_url = isinstance(value, str) and re.match(r"https?://", value, re.IGNORECASE)
+    return _web_address(_string(value)) if is_url else _path(value)
+
+
 def _path_fault(text: str) -> str:
     """Recognise a Windows path whose backslashes TOML has read as escapes, such as those for a tab."""
     is_mangled = re.match(r"[A-Za-z]:.*?[\b\t\n\f\r]", text)
@@ -297,6 +317,13 @@ FLAG: Final = SettingType(expected="true or false", read=_flag, text=_flag_from_
 PATH: Final = SettingType(expected="a path", read=_path, fault=_path_fault)
 KEY: Final = parsed("a name of letters, digits, '-', '_' and '.', or the absolute path of a key file", _key)
 ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse, _endpoint_fault)
+PEER: Final = parsed("HOST:PORT", Endpoint.parse_peer, _peer_fault)
+PATH_OR_URL: Final = SettingType(expected="a path or a node's URL", read=_path_or_url, fault=_path_fault)
+NETWORK_ID: Final = SettingType(
+    expected="a network's id of 64 hex digits",
+    read=lambda value: _exact_hex(_string(value).strip(), HASH_BYTES),
+    write=bytes.hex,
+)
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed(
     "an address, a network or a node key of 64 hex digits", PeerPattern.parse, _pattern_fault

@@ -66,6 +66,8 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_key = "miner-1"
         mining_backend = "cuda"
         mining_workers = 3
+        mining_pacing = false
+        network_id = "abababababababababababababababababababababababababababababababab"
         api_token_file = "token"
         api_read_token = true
         api_detect_only = true
@@ -111,6 +113,8 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_key="miner-1",
         mining_backend="cuda",
         mining_workers=3,
+        mining_pacing=False,
+        network_id=b"\xab" * 32,
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,
         api_detect_only=True,
@@ -232,7 +236,7 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
         ('mining_backend = "gpu"', "must be one of auto, hashlib, compiled, numba, cuda, not 'gpu'"),
         ('listen = "7440"', "listen must be HOST:PORT, not '7440'"),
         ('peers = "a:1"', "peers must be a list, each HOST:PORT, not 'a:1'"),
-        ('peers = ["a:1", "b"]', "peers: each item must be HOST:PORT, not 'b'; it has no port"),
+        ('peers = ["a:1", "b:"]', "peers: each item must be HOST:PORT, not 'b:'; it has no port"),
         ('minimum_chainwork = "xyz"', "must be a hexadecimal number of at most 64 digits, not 'xyz'"),
         ("minimum_chainwork = 12", "must be a hexadecimal number"),
         ('checkpoints = ["1:ab"]', "each item must be HEIGHT:HASH (64 hex digits)"),

@@ -1,0 +1,38 @@
+"""Joining a network with a node's URL, the network's id and a peer's host name."""
+
+import pytest
+
+from facechain.node.client.joining import obtain_genesis
+from facechain.node.settings.config import SettingsError, load_config, render_config
+from support.commands import failure
+
+
+@pytest.mark.parametrize("path", ["", "/", "/v1/genesis"])
+def test_the_genesis_is_downloaded_once(node, tmp_path, silent, path):
+    given = {"data_dir": tmp_path, "network_id": node.genesis.network_id.hex().upper()}
+    for url in (node.url + path, silent, None):
+        config = load_config(overrides=given | {"genesis": url})
+        assert obtain_genesis(config) == node.genesis
+        (tmp_path / "printed.toml").write_text(render_config(config))
+        assert load_config(config_file=tmp_path / "printed.toml") == config
+
+
+def test_a_genesis_without_the_right_id_is_not_saved(node, tmp_path, capsys, silent):
+    start, other = ("node", "start", "--data-dir", str(tmp_path / "new")), ("--network-id", "ab" * 32)
+    assert "--genesis URL --network-id ID" in failure(capsys, *start)[1]
+    assert "needs --network-id" in failure(capsys, *start, "--genesis", node.url)[1]
+    assert f"not to {'ab' * 32}" in failure(capsys, *start, "--genesis", node.url, *other)[1]
+    assert "64 hex digits" in failure(capsys, *start, "--genesis", node.url, "--network-id", "abcd")[1]
+    assert "URL of a node's explorer" in failure(capsys, *start, "--genesis", silent, *other)[1]
+    assert not (tmp_path / "new/genesis.json").exists()
+
+
+def test_a_peer_without_a_port_gets_the_default(tmp_path):
+    peers = load_config(overrides={"data_dir": tmp_path, "peers": "a.example,192.0.2.1,[::1],::2,b:9"}).peers
+    assert list(map(str, peers)) == ["a.example:7440", "192.0.2.1:7440", "[::1]:7440", "[::2]:7440", "b:9"]
+
+
+@pytest.mark.parametrize("peer", ["7440", "a.example:", "2001:db8::1:7440", "a/b"])
+def test_an_ambiguous_peer_is_refused(tmp_path, peer):
+    with pytest.raises(SettingsError):
+        load_config(overrides={"data_dir": tmp_path, "peers": peer})
