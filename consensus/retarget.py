@@ -7,7 +7,7 @@ reference block (anchor) from which ASERT measures the chain's progress.
 The anchor is block 1 and not the genesis, because days can pass before the first node starts, and the target
 would stay at its limit until the chain had caught up. Without any blocks, the target would also drift towards
 that limit. An idle network therefore mines empty *heartbeat* blocks, which are valid from nine tenths of the
-block interval on by default, so that an idle miner works for only a tenth of the time.
+block interval on by default, so that an idle miner works for at most a tenth of the time.
 
 Source: "ASERT Difficulty Adjustment Algorithm (aserti3-2d)", Bitcoin Cash upgrade specification 2020-11-15.
 """

@@ -147,6 +147,7 @@ class Node:
         self.reorgs = ReorgWatch(
             chain, deep_blocks=config.deep_reorg, now_ms=clock_ms, tell=self.events.publish
         )
+        self._listening = config.listen
         self._started = time.monotonic()
         self.runner.moved.subscribe(self._on_update)
         self.runner.moved.subscribe(self.reorgs.on_update)
@@ -216,7 +217,7 @@ class Node:
             local = self._local(self.config.listen.port)
             listener = await stack.enter_async_context(self.peering.listener(local))
             api = await stack.enter_async_context(self._api())
-            listen = Endpoint(host=self.config.listen.host, port=listener.port)
+            listen = self._listening = Endpoint(host=self.config.listen.host, port=listener.port)
             addresses = ListenAddresses(peer=listen, api=Endpoint(host=self.config.api.host, port=api.port))
             _log.info("network %s (%s)", self.chain.genesis.name, self.chain.network_id.hex())
             _log.info("peers at %s, API at http://%s", addresses.peer, addresses.api)
@@ -399,6 +400,7 @@ class Node:
                     first_producers=self._first_producers,
                     hashes_per_second=0.0 if self.workers is None else self.workers.hashes_per_second,
                     takes_several=True,
+                    pacing=self.config.mining_pacing,
                 )
 
         return await self.runner.call(read_situation)
@@ -440,6 +442,8 @@ class Node:
             headers_checked=behind.checked_height,
             relay=sync.counts,
             mining=self.miner is not None,
+            may_mine=self.miner is None or not self.miner.is_barred,
+            peer_address=self.config.advertise or self._listening,
             sole_producer=self._is_sole_producer,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
             mining_failure=None if self.workers is None else self.workers.backend_failure,

@@ -86,6 +86,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         problem,
     )
     from ...node.maintenance.doctor_quorum_checks import examine_decisions
+    from ...node.maintenance.doctor_status_checks import examine_status
     from ...node.maintenance.find_and_stop_node import api_address
     from .node_status_and_stop import status_problems
 
@@ -105,6 +106,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield good("node", f"{user} is running, at height {status['height']}")
     for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
+    yield from examine_status(status)
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))

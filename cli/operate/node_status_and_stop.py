@@ -26,9 +26,11 @@ STOP_SECONDS = 60.0
 def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
     """Show the state of a running node.
 
-    If something is wrong, the command says what to do and exits with 2.
+    If something is wrong with the node, the command says what to do and exits with 2. It only warns of an old
+    newest block and of missing files.
     """
     from ...node.client.base.api_tokens import ask_node
+    from ...node.maintenance.doctor_status_checks import examine_status
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
     problems = status_problems(content)
@@ -36,6 +38,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
     lines = [
         *facts(_status_rows(content)),
         *(f"problem: {problem}; {remedy}" for problem, remedy in problems),
+        *(f"warning: {item.found}; {item.cure}" for item in examine_status(content) if item.cure),
     ]
     emit({**content, "problems": problems_json}, as_json=as_json, lines=lines)
     return ExitCode.FAILED if problems else ExitCode.OK
@@ -71,6 +74,8 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
+    if content.get("stale_tip") and not sync["syncing"]:
+        behind = "stalled"
     age = (content["now_ms"] - content["tip_time_ms"]) // 1_000
     dated = f"{timedelta(seconds=max(age, 0))} old"
     if age < 0 and (content.get("clock") or {}).get("state", "ok") != "ok":

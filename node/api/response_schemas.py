@@ -140,6 +140,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
+            "stale_tip",
             "sole_producer",
             network_id=HEX,
             name=TEXT,
@@ -163,6 +164,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             height=NUMBER,
             tip=HEX,
             tip_time_ms=NUMBER,
+            stale_tip=maybe(record(reason=TEXT, cure=TEXT)),
             now_ms=NUMBER,
             block_version=NUMBER,
             upgrade=_UPGRADE,

@@ -35,7 +35,7 @@ from ..index.chain_index import ChainReader
 from ..keys.keystore import SUFFIX, Keystore
 from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
-from ..settings.genesis_file import read_genesis
+from ..settings.genesis_file import MISSING_GENESIS_ADVICE, read_genesis
 from ..settings.network_filesystem_warning import SHARE_ADVICE, share_type
 from ..settings.run_as_data_dir_owner import owner_of, unusable_by
 from ..settings.signing_certificates import (
@@ -246,11 +246,7 @@ def _genesis(config: NodeConfig) -> DoctorFinding:
     try:
         genesis = read_genesis(path)
     except FileNotFoundError:
-        return problem(
-            "genesis",
-            f"{path} does not exist",
-            "start the node once with --genesis, or create a network with: facechain network init",
-        )
+        return problem("genesis", f"{path} does not exist", MISSING_GENESIS_ADVICE)
     except (OSError, ConsensusError) as error:
         return problem("genesis", f"{path}: {error}", "get the file again from the network's creator")
     return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")

@@ -8,6 +8,7 @@ possible.
 :mod:`.controller` decides when to mine. It starts when statements are waiting, and otherwise sleeps until an
 empty *heartbeat* block is due. It abandons a search as soon as the tip changes. To avoid stale blocks,
 producers stagger their starts in an order derived from the tip's hash (:mod:`.staggered_start`).
+They also keep to the block interval, so that the difficulty stays low (:mod:`.pacing`).
 
 The search runs in low-priority child processes, so that it cannot stall the node's event loop.
 :mod:`.worker_pool` divides the nonce space among them, restarts them and checks their results. Each process

@@ -1,7 +1,9 @@
 """The mining loop, which turns block templates into signed blocks and decides when to mine and when to wait.
 
 With an empty mempool, the miner sleeps until an empty *heartbeat* block is due. It also waits while its key
-may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.staggered_start`).
+may not sign blocks, while the clock is wrong, while the chain is ahead of its schedule (:mod:`.pacing`), and
+for its turn among the producers (:mod:`.staggered_start`).
+
 A new tip cancels the nonce search at once. If a network's only producer mines several full blocks within a
 fraction of a second, it submits them together.
 
@@ -26,6 +28,7 @@ from ...consensus.params import Params
 from ...consensus.proof_of_work import bits_to_target, block_work
 from ...consensus.state import StateView
 from ...consensus.validation import earliest_time
+from .pacing import UNPACED, Pace, needs_pacing, pace_after
 from .staggered_start import mines_alone, recent_producer_keys, turn_ms
 
 log = logging.getLogger(__name__)
@@ -63,6 +66,8 @@ class MiningSituation:
     """
     turn_ms: int = 0
     """How long this producer delays mining the next block, so that producers start one after another."""
+    pace: Pace = UNPACED
+    """When the producers' turns begin at the earliest, so that the difficulty does not rise."""
     is_alone: bool = False
     """Whether the miner may mine several blocks before submitting them, because no other producer is active."""
     has_statements: bool
@@ -85,12 +90,14 @@ def mining_situation(
     first_producers: Collection[bytes] = (),
     hashes_per_second: float = 0.0,
     takes_several: bool = False,
+    pacing: bool = True,
 ) -> MiningSituation:
     """Collect the facts that decide whether and when the key `producer` should mine the next block.
 
     `view` reads the ledger's state at the tip. `first_producers` are the keys that were allowed to mine when
     the network was created. `hashes_per_second` is this node's hash rate, or 0 if it is unknown.
-    `takes_several` says whether the node can accept several mined blocks in one call.
+    `takes_several` says whether the node can accept several mined blocks in one call. `pacing` is the
+    setting `mining_pacing`.
     """
     context = tree.context(tree.tip)
     version = view.schedule().version_at(context.height)
@@ -103,6 +110,8 @@ def mining_situation(
     )
     if has_statements and 2 * block_work(context.bits) > hashes_per_second * params.spacing_ms / 1_000 > 0:
         turn = 0  # hard blocks rarely collide, and a busy network needs all its hash power
+    is_paced = pacing and needs_pacing(params)
+    search_ms = 1_000 * block_work(context.bits) / hashes_per_second if hashes_per_second else 0.0
     return MiningSituation(
         tip_hash=context.parent_hash,
         height=context.height,
@@ -111,7 +120,8 @@ def mining_situation(
         may_seal=view.role(SEALING_ROLE, producer).holds_at(context.height) and earliest is not None,
         share_until_ms=earliest or 0,
         turn_ms=turn,
-        is_alone=takes_several and mines_alone(tree.tip, producer, first_producers),
+        pace=pace_after(tree.tip, params, search_ms=search_ms) if is_paced else UNPACED,
+        is_alone=takes_several and not is_paced and mines_alone(tree.tip, producer, first_producers),
         has_statements=has_statements,
         is_clock_wrong=is_clock_wrong,
         now_ms=now_ms,
@@ -203,6 +213,11 @@ class MinerController:
         The time is taken afresh for each new tip.
         """
         self.blocks_sealed = 0
+
+    @property
+    def is_barred(self) -> bool:
+        """Whether mining is paused because the key may not sign the next block."""
+        return self._logged_pause
 
     def on_new_tip(self, tip_hash: bytes) -> None:
         """Notify the miner of a new tip, so that it abandons any search on top of another block."""
@@ -305,11 +320,13 @@ class MinerController:
         if self._work_since[0] != situation.tip_hash:
             self._work_since = situation.tip_hash, now_ms
         turn_left = min(self._work_since[1] + situation.turn_ms - now_ms, situation.turn_ms)
-        return max(0, turn_left, situation.share_until_ms - now_ms) / 1_000
+        pace_left = situation.pace.statements_ms + situation.turn_ms - now_ms
+        return max(0, turn_left, pace_left, situation.share_until_ms - now_ms) / 1_000
 
     def _seconds_to_heartbeat(self, situation: MiningSituation) -> float:
         """Return how long to wait before this producer starts mining an empty block."""
-        due = situation.parent_time_ms + self._params.heartbeat_ms + situation.turn_ms
+        due = max(situation.parent_time_ms + self._params.heartbeat_ms, situation.pace.empty_ms)
+        due += situation.turn_ms
         return max(0, max(due, situation.share_until_ms) - self._block_time_ms(situation)) / 1_000
 
     async def _wait_for_authority(self, situation: MiningSituation) -> None:

@@ -17,6 +17,7 @@ from ...chain.reorg_watch import ReorgWatch
 from ...clock_health import ClockTrouble
 from ...mempool import Mempool, Submission
 from ...peers.operator_commands import PeerAdmin
+from ...settings.value_types import Endpoint
 from ...sync.equivocation import Equivocations
 from ...sync.relay_counts import RelayCounts
 from .events import EventHub
@@ -89,11 +90,15 @@ class RuntimeStatus:
     mining: bool
     sole_producer: bool = False
     """Whether this node is mining and no key other than its own is allowed to produce the next block."""
+    may_mine: bool = True
+    """False if the miner found that its key may not sign the next block."""
     hash_rate: float
     """Mining speed in hashes per second, or 0 when not mining."""
     mining_failure: str | None = None
     """Why the configured mining backend does not work, or None if it does."""
     relay: RelayCounts = field(default_factory=RelayCounts)
+    peer_address: Endpoint | None = None
+    """The setting `advertise`, or else the address on which the node listens for peers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

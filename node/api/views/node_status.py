@@ -15,6 +15,7 @@ from ..base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTroubl
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .image_registrations import checkpoint_view
+from .stale_tip import stale_tip_view
 from .upgrades import live_upgrade
 
 
@@ -63,6 +64,7 @@ def live_status(node: NodePort) -> JsonObject:
         "height": tree.tip.height,
         "tip": tree.tip.hash.hex(),
         "tip_time_ms": tree.tip.time_ms,
+        "stale_tip": stale_tip_view(node, status),
         "now_ms": node.now_ms(),
         **live_upgrade(node.chain),
         "store": store_view(node.store_trouble()),

@@ -11,7 +11,8 @@ import pytest
 from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block, Body, Header
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.mining.controller import TEMPLATE_SECONDS_MAX, MinerController
+from facechain.node.mining.controller import TEMPLATE_SECONDS_MAX, MinerController, mining_situation
+from facechain.node.mining.pacing import UNPACED
 from support.deadline import eventually
 from support.ledger import ADMIN, EASY, GENESIS_TIME_MS, PRODUCER, Ledger, ledger_key
 from support.mining import EndlessSearch, InlineSearch, LedgerChain, ManualClock, miner
@@ -224,3 +225,26 @@ async def test_a_failure_of_the_search_is_not_swallowed(chain: LedgerChain, cloc
     chain.receive(chain.ledger.note(A, 0))
     with pytest.raises(OSError, match="no workers"):
         await miner(chain, Broken(), clock).run()
+
+
+async def test_a_paced_miner_sleeps_once_its_allowance_is_used(clock: ManualClock) -> None:
+    params = replace(EASY, spacing_ms=60_000, half_life_ms=180_000)  # an allowance of three blocks
+    ledger = Ledger(authors=(A,), params=params)
+    chain = LedgerChain(ledger)
+    controller = miner(chain, InlineSearch(), clock)
+    for sequence in range(4):
+        chain.receive(ledger.stage(A, sequence))
+        await controller.mine_one()
+        clock.advance(1_000)
+    chain.receive(ledger.stage(A, 4))
+    async with running(controller):
+        await until(clock.sleeping_ms, "the miner sleeps")
+        assert (len(chain.submitted), clock.sleeping_ms()) == (4, [56_000])
+        clock.advance(56_000)
+        await until(lambda: len(chain.submitted) == 5, "the paced block")
+        await settled()
+        assert clock.sleeping_ms() == [105_000], "an empty block pays the allowance back"
+    unpaced = mining_situation(
+        ledger.tree, ledger.tip().state, params, producer=PRODUCER.public, has_statements=True, pacing=False
+    )
+    assert unpaced.pace == UNPACED

@@ -1,0 +1,68 @@
+"""Notices that the newest block is too old, and names the likely cause for `node status` and `doctor`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ....consensus.proof_of_work import block_work
+from ..base.node_interface import NodePort, RuntimeStatus
+from .blocks import JsonObject
+
+STALE_INTERVALS: Final = 10
+"""A tip is stale after this many block intervals. By chance, one unpaced block in 22,000 takes that long."""
+STALE_MS_MIN: Final = 60_000
+HARD_INTERVALS: Final = 3
+"""The difficulty is named as the cause if the expected search takes more than this many block intervals."""
+PLAIN_HASHES_PER_SECOND: Final = 1e6
+"""The approximate speed of one core with `hashlib`, assumed by a node that has not measured its own."""
+
+
+def stale_tip_view(node: NodePort, status: RuntimeStatus) -> JsonObject | None:
+    """Return the `reason` and the `cure` for a stale tip as JSON, or None if the tip is recent."""
+    params = node.chain.params
+    age_ms = node.now_ms() - node.chain.tree.tip.time_ms
+    intervals = STALE_INTERVALS + params.producer_window  # a producer may have to wait out the window
+    if age_ms <= max(params.heartbeat_ms + intervals * params.spacing_ms, STALE_MS_MIN):
+        return None
+    cause, cure = _own_fault(node, status) or _mining_fault(node, status)
+    return {"reason": f"the newest block is {_duration(age_ms / 1_000)} old: {cause}", "cure": cure}
+
+
+def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
+    """Return what keeps this node from following the chain, with the remedy, or None if nothing does."""
+    if node.store_trouble() is not None:
+        return "this node cannot store blocks", "free some disk space"
+    if (clock := node.clock_trouble()) is not None:
+        return "a clock seems wrong", clock.cure
+    if status.syncing:
+        return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
+    if not status.mining and not node.peers():
+        return "this node has no peers and does not mine", "add a peer with: facechain peers add HOST:PORT"
+    return None
+
+
+def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
+    """Return the likely reason why no producer finds a block, with the remedy."""
+    if status.mining and not status.may_mine:
+        return (
+            "this node's key may not sign the next block",
+            "check its role with 'facechain role list', or start another producer",
+        )
+    tree = node.chain.tree
+    seconds = block_work(tree.context(tree.tip).bits) / (status.hash_rate or PLAIN_HASHES_PER_SECOND)
+    if 1_000 * seconds > HARD_INTERVALS * node.chain.params.spacing_ms:
+        miner = "this node" if status.hash_rate else "one plain core"
+        return (
+            f"the difficulty is so high that {miner} needs about {_duration(seconds)} for a block",
+            "bring the fastest miner back, or install the extra 'mining' on a producer and raise mining_workers",
+        )
+    if status.mining:
+        return "this node mines, but has not found a block yet", "if none follows, see node.log"
+    return "no connected producer seems to mine", "start a producer's node with --mine, or add one as a peer"
+
+
+def _duration(seconds: float) -> str:
+    for unit, length in (("days", 86_400), ("hours", 3_600), ("minutes", 60)):
+        if seconds >= 2 * length:
+            return f"{seconds / length:,.0f} {unit}"
+    return f"{seconds:.0f} seconds"
