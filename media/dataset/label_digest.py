@@ -1,0 +1,97 @@
+"""Commits a published batch to those of its labels that do not follow from the chain.
+
+The folder keeps a salt and a hash of each image's labels, and a stage records one digest of them all. An audit can
+therefore name the changed rows, also after the rows of withdrawn images were deleted. Without the salt, the digest
+confirms no guess about the labels.
+
+The digest is in the clustering stage, because a batch's header names that stage and no proof can leave it out.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Self
+
+from ...consensus.base.hashing import sha256
+from ...consensus.payloads import MAX_VALUE_BYTES
+from ..errors import FileRejected
+from .table import TABLE_BYTES_MAX, image_stem, read_text
+
+HASHES_FILE: Final = "label-hashes.json"
+FORMAT: Final = "facechain-label-hashes-1"
+DIGEST_DETAIL: Final = "labels_sha256"
+COLUMNS_DETAIL: Final = "label_columns"
+"""The stage's detail with the names of the columns, as a JSON list. It has as many of them as fit."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LabelHashes:
+    """The contents of `label-hashes.json`."""
+
+    salt: str
+    columns: tuple[str, ...]
+    rows: Mapping[str, str]
+    """The hash of each image's labels, by the image's name without its suffix."""
+
+    @classmethod
+    def of(cls, rows: Iterable[Mapping[str, object]], columns: Sequence[str], salt: bytes) -> Self:
+        """Hash the named columns of a table."""
+        hashes = {image_stem(row): _row_hash(row, columns, salt.hex()) for row in rows}
+        return cls(salt=salt.hex(), columns=tuple(columns), rows=hashes)
+
+    @classmethod
+    def read(cls, folder: Path, digest: str) -> Self:
+        """Read a folder's hashes. Raises FileRejected unless they have the registered `digest`."""
+        text = read_text(folder / HASHES_FILE, TABLE_BYTES_MAX)
+        if text is None:
+            raise FileRejected(f"{HASHES_FILE} is missing")
+        try:
+            content = json.loads(text)
+            found = cls(
+                salt=content["salt"], columns=tuple(map(str, content["columns"])), rows=dict(content["rows"])
+            )
+            if found.details()[DIGEST_DETAIL] == digest:
+                return found
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
+            raise FileRejected(f"{HASHES_FILE} is damaged") from error
+        raise FileRejected(f"{HASHES_FILE} is not the registered one")
+
+    def encode(self) -> bytes:
+        """Return the file, whose SHA-256 is the digest."""
+        return _canonical({"format": FORMAT, "salt": self.salt, "columns": self.columns, "rows": self.rows})
+
+    def details(self) -> dict[str, str]:
+        """Return the details with which a stage commits to the labels."""
+        names = list(self.columns[:MAX_VALUE_BYTES])
+        while len(listed := json.dumps(names)) > MAX_VALUE_BYTES:
+            names.pop()
+        return {DIGEST_DETAIL: sha256(self.encode()).hex(), COLUMNS_DETAIL: listed}
+
+    def matches(self, row: Mapping[str, object]) -> bool:
+        """Return whether a row of the table has the labels that were hashed."""
+        return self.rows.get(image_stem(row)) == _row_hash(row, self.columns, self.salt)
+
+
+def committed_columns(details: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the names of the columns whose digest a stage records. A malformed list names none."""
+    try:
+        names = json.loads(details.get(COLUMNS_DETAIL, "[]"))
+    except (ValueError, RecursionError):
+        return ()
+    return tuple(name for name in names if isinstance(name, str)) if isinstance(names, list) else ()
+
+
+def _row_hash(row: Mapping[str, object], columns: Sequence[str], salt: str) -> str:
+    # pandas saves the integers of a column with gaps as floats.
+    values = [
+        int(value) if isinstance(value, float) and value.is_integer() else value
+        for value in map(row.get, columns)
+    ]
+    return sha256(_canonical([salt, image_stem(row), values])).hex()
+
+
+def _canonical(content: object) -> bytes:
+    return json.dumps(content, sort_keys=True, separators=(",", ":")).encode() + b"\n"

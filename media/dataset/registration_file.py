@@ -1,0 +1,94 @@
+"""Reads and writes `registration.json`, which says where a batch folder is registered.
+
+Anybody can edit the file. It tells an audit what to ask for, and is never a reason to trust a network or an author.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ...consensus.base.hashing import HASH_BYTES
+from ..errors import FileRejected
+from ..files.atomic_write import write_file
+from .table import read_text
+
+REGISTRATION_FILE: Final = "registration.json"
+FORMAT: Final = "facechain-registration-1"
+FILE_BYTES_MAX: Final = 2**23
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderRegistration:
+    """The batch, the network and the author that a folder names."""
+
+    network_id: bytes
+    network_name: str
+    author: bytes
+    batch: bytes
+    """The id of the only part, or else that of the group."""
+    parts: tuple[bytes, ...]
+    terms: str | None = None
+    """The terms of use, in a fetched folder. A produced one has them in its stage records."""
+
+
+def write_registration(folder: Path, registration: FolderRegistration) -> None:
+    """Write or replace a folder's `registration.json`."""
+    content = {
+        "format": FORMAT,
+        "batch": registration.batch.hex(),
+        "parts": [part.hex() for part in registration.parts],
+        "network_id": registration.network_id.hex(),
+        "network_name": registration.network_name,
+        "author": registration.author.hex(),
+        **({} if registration.terms is None else {"terms": registration.terms}),
+    }
+    write_file(
+        folder / REGISTRATION_FILE,
+        json.dumps(content, sort_keys=True, separators=(",", ":")).encode() + b"\n",
+    )
+
+
+def read_registration(folder: Path) -> FolderRegistration | None:
+    """Return what a folder says about its registration, or None if it has no such file of facechain's.
+
+    Raises:
+        FileRejected: the file is damaged, or has a later format.
+    """
+    path = folder / REGISTRATION_FILE
+    try:
+        text = read_text(path, FILE_BYTES_MAX)
+    except FileRejected:  # another program's file of this name
+        return None
+    return None if text is None else parse_registration(text, str(path))
+
+
+def parse_registration(text: str, name: str) -> FolderRegistration | None:
+    """Parse the text of the file `name`, with the results of `read_registration`."""
+    if FORMAT.rpartition("-")[0] not in text:
+        return None
+    try:
+        content = json.loads(text)
+        if content["format"] != FORMAT:
+            raise FileRejected(f"{name} has the format {content['format']!s:.80}", advice="update facechain")
+        first, *others = map(_read_id, content["parts"])
+        return FolderRegistration(
+            network_id=_read_id(content["network_id"]),
+            network_name=str(content["network_name"]),
+            author=_read_id(content["author"]),
+            batch=_read_id(content["batch"]),
+            parts=(first, *others),
+            terms=str(content["terms"]) if content.get("terms") else None,
+        )
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise FileRejected(
+            f"{name} is damaged", advice="copy it again, or fetch into a new folder"
+        ) from error
+
+
+def _read_id(text: str) -> bytes:
+    if len(found := bytes.fromhex(text)) != HASH_BYTES:
+        raise ValueError(text)
+    return found

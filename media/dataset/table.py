@@ -1,0 +1,67 @@
+"""Reads and writes `metadata.jsonl`, the table from which Hugging Face's `datasets` takes the labels of images."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from ..errors import FileRejected
+from ..files.atomic_write import staged
+from ..files.bounded_read import read_file
+from ..files.text_decoding import decode_text, unreadable_byte
+from ..formats.identification import IMAGE_SUFFIXES
+
+IMAGES: Final = "images"
+METADATA_FILE: Final = "metadata.jsonl"
+FILE_NAME: Final = "file_name"
+"""The column with an image's path, relative to the table."""
+CLUSTER: Final = "cluster"
+TABLE_BYTES_MAX: Final = 2**29
+"""Size limit of a table. That of a million portraits has 200 MB."""
+
+
+def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
+    """Write one line of JSON for each image into `folder`, atomically."""
+    encode = json.JSONEncoder(separators=(",", ":")).encode
+    with staged(folder / METADATA_FILE) as path, path.open("w", encoding="utf-8", newline="\n") as file:
+        file.writelines(encode(row) + "\n" for row in rows)
+
+
+def read_metadata(folder: Path) -> Iterator[dict[str, object]]:
+    """Yield the rows of a folder's table, or none if it has no table. Raises FileRejected if that is malformed."""
+    path = folder / METADATA_FILE
+    for number, line in enumerate((read_text(path, TABLE_BYTES_MAX) or "").split("\n"), 1):
+        if not line.strip():
+            continue
+        try:
+            row = json.loads(line)
+        except (ValueError, RecursionError):
+            row = None
+        if not isinstance(row, dict) or not isinstance(row.get(FILE_NAME), str):
+            raise FileRejected(f"line {number} of {path} is not a JSON object with a {FILE_NAME}")
+        yield row
+
+
+def image_stem(row: Mapping[str, object]) -> str:
+    """Return the name of a row's image without its suffix, or "" if it names no image file directly in `images/`."""
+    folder, _, name = str(row[FILE_NAME]).replace("\\", "/").removeprefix("./").rpartition("/")
+    stem, _, suffix = name.rpartition(".")
+    return stem if folder == IMAGES and f".{suffix.lower()}" in IMAGE_SUFFIXES else ""
+
+
+def read_text(path: Path, max_bytes: int) -> str | None:
+    """Return the text of a file that an editor may have saved, or None if there is no such file.
+
+    Raises:
+        FileRejected: the file is too large, or is not text.
+    """
+    if not path.is_file():
+        return None
+    if path.stat().st_size > max_bytes:
+        raise FileRejected(f"{path} has more than {max_bytes:,} bytes")
+    try:
+        return decode_text(read_file(str(path), max_bytes))
+    except UnicodeDecodeError as error:
+        raise FileRejected(f"{path} has the unreadable {unreadable_byte(error)}") from error

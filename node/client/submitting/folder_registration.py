@@ -1,0 +1,52 @@
+"""Notes a batch's registration in the folder that `facechain produce` wrote, so that a recipient can check it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ....consensus.base.hashing import sha256
+from ....consensus.withhold_or_erase_requests import Publication
+from ....media.dataset.card import add_registration
+from ....media.dataset.registration_file import FolderRegistration, write_registration
+from ....media.errors import FileRejected
+from ..batch.batch_reader import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE
+
+if TYPE_CHECKING:
+    from .batch_splitting_and_receipts import SubmissionReceipt
+    from .outbox import OutboxBatch
+
+
+def note_registration(
+    folder: Path, saved: OutboxBatch, receipt: SubmissionReceipt, network_name: str
+) -> list[str]:
+    """Write `registration.json` and complete the card, once a node has all parts. Return a warning if that fails.
+
+    Archives and plain folders are left alone, and so is a folder that now holds another batch.
+    """
+    parts, draft = tuple(part.id for part in receipt.parts if part.id is not None), saved.draft()
+    try:
+        if receipt.missing or not _holds(folder, saved):
+            return []
+        registration = FolderRegistration(
+            network_id=receipt.network,
+            network_name=network_name,
+            author=receipt.author,
+            batch=parts[0] if len(parts) == 1 else receipt.group,
+            parts=parts,
+        )
+        write_registration(folder, registration)
+        is_published = draft.publication is Publication.PUBLISHED
+        add_registration(folder, registration, is_published=is_published, is_generated=draft.micro_batch > 0)
+    except (OSError, FileRejected) as error:
+        return [f"the batch's id could not be written into {folder}: {error}"]
+    return []
+
+
+def _holds(folder: Path, saved: OutboxBatch) -> bool:
+    if not all((folder / name).is_file() for name in (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)):
+        return False
+    draft = saved.draft()
+    if draft.sealed:  # its records have the hashes of the encrypted files
+        return sha256((folder / MANIFEST_FILE).read_bytes()) == draft.manifest_hash
+    return (folder / RECORDS_FILE).read_bytes() == saved.records().packed
