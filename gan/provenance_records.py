@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from ..consensus.audit.model_terms import model_terms
+from ..consensus.audit.model_terms import image_terms, model_terms
 from ..consensus.base.hashing import ZERO_HASH
 from ..consensus.enums_and_permissions import StageType
 from ..consensus.payloads import (
@@ -199,6 +199,12 @@ def training_record(stages: Sequence[StageRecord]) -> StageRecord | None:
 def terms_of(training: StageRecord | None) -> str | None:
     """Return the terms of use of a model's images, or None if its training record leaves them open."""
     return None if training is None else model_terms(training.artifact.hex(), dict(training.details))
+
+
+def recorded_terms(stages: Sequence[StageRecord]) -> str | None:
+    """Return the terms of use of the images that have these records, or None if they leave them open."""
+    generation = (dict(record.details) for record in stages if record.stage_type is StageType.GENERATION)
+    return image_terms(terms_of(training_record(stages)), next(generation, {}))
 
 
 def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:

@@ -2,19 +2,17 @@
 
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from ...media.system.resources import usable_cores
 from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.clustering_options import clustering_options, fit_default_clusters
 from ..common.declared_model_options import model_options
-from ..common.generator_choice import generator_choice_options
-from ..common.generator_options import batch_seed, evaluation_holdout_option, load_faces, seed_option
+from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
+from ..common.generator_options import batch_seed, report_ingest_statistics, seed_option
 from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import (
     LongNameOption,
@@ -28,25 +26,24 @@ from ..common.options import (
     wait_options,
 )
 from ..common.output import emit, facts, say
-from ..common.progress import bars
+from ..common.progress import bars, progress_bar
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
 from ..help_pages import USUAL
 from ..output_formatting.submission import receipt_lines
-from .image_source import ImageSource, SourceOptions
+from .image_source import SourceOptions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractContextManager
 
-    from ...gan.batch.engine import Engine
-    from ...gan.batch.imagestore import ImageStore
+    from ...gan.batch.build_release_filter import ReferenceFaces
     from ...gan.batch.produce import ProducedBatch
+    from ...gan.batch.producer import BatchProducer
     from ...gan.batch.provenance import ProduceOptions
-    from ...gan.batch.ray_engine import RayWork
-    from ...gan.batch.release_filter import ReferenceFilter
+    from ...gan.batch.source import BatchSource
     from ...gan.clusters.clustering import ClusteringOptions
     from ...media.marks.marker import Marker
     from ...media.watermark.interface import Watermarks
@@ -82,47 +79,79 @@ class _FilterOptions:
                 f"--filter {self.filter_kind} has no faces to compare with. Name the training set with --reference FACES."
             )
 
+    def for_source(self, source: "BatchSource") -> "ReferenceFaces | None":
+        if self.faces is None:
+            return None
+        return source.reference_faces(
+            self.faces,
+            kind=self.filter_kind,
+            false_match_rate=self.false_match_rate,
+            holdout_share=self.holdout_share,
+        )
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _BatchOptions:
     """The options that define the batch of images: its size, seed and clustering, and whether it is private."""
 
     count: int
+    first: int
     seed: str | None
     clustering: "ClusteringOptions"
     private: bool
     encrypt: bool
     model_statement: str | None
 
-    def options(self, source: ImageSource, *, has_seed: bool) -> "ProduceOptions":
-        """Convert these options to `ProduceOptions`. If the batch has a seed and none was given, a random one is drawn."""
+    def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
+        """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
         from ...gan.batch.provenance import ProduceOptions
+        from ...gan.model.latents import looks_random
 
+        loaded, count = source.loaded, self.count
+        if source.available is not None:
+            count = min(count, source.available) if is_given("count") else source.available
+        elif self.first and self.seed is None:
+            raise UsageError("--first adds people to an earlier batch", advice="give that batch's --seed")
         return ProduceOptions(
-            count=source.count(self.count),
-            seed=batch_seed(CLUSTERING_SEED if self.seed is None and not has_seed else self.seed),
-            micro_batch=source.micro_batch,
-            portraits=source.portraits,
+            count=count,
+            first=self.first,
+            seed=batch_seed(CLUSTERING_SEED if self.seed is None else self.seed),
+            is_seed_random=self.seed is None or looks_random(self.seed),
+            micro_batch=choice.micro_batch_for(loaded.width, loaded.height, quiet=source.generator is None),
+            portraits=choice.portraits(),
             clustering=self.clustering,
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
         )
 
-    def warn_of_seed(self) -> list[str]:
-        """Print a warning if the batch is to stay private but its seed is not random. Return the printed warnings."""
-        from ...gan.model.latents import looks_random
 
-        if (self.private or self.encrypt) and self.seed is not None and not looks_random(self.seed):
-            say(f"warning: {GUESSABLE_SEED}")
-            return [GUESSABLE_SEED]
-        return []
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _ProducerOptions:
+    """All options that say how batches are made."""
+
+    asked: _BatchOptions
+    origin: SourceOptions
+    reference: _FilterOptions
+    store_url: str | None
+    cluster: EngineOptions
+    expression: bool
+    is_marked: bool
+    watermark: "WatermarkChoice"
+    mark_signer: "MarkSigner"
 
 
 @click.command(
     cls=WatermarkCommand,
     sections={
         USUAL: ["--generator", "--count", "--out", "--key", "--wait", "--submit", "--seed", "--device"],
-        "Generator": ["--per-person", "--with", "--checkpoint", "--micro-batch", "--model-statement"],
+        "Generator": [
+            "--per-person",
+            "--with",
+            "--first",
+            "--checkpoint",
+            "--micro-batch",
+            "--model-statement",
+        ],
         "Faces or a model of your own": [
             "--images",
             "--model",
@@ -165,6 +194,13 @@ class _BatchOptions:
     default=1_000,
     help="Number of images in the batch. With --images, the default is all of them.",
 )
+@click.option(
+    "--first",
+    type=click.IntRange(0),
+    default=0,
+    help="Generator index at which to start. To add new people to a batch, give its --seed and the 'next first' that "
+    "it printed.",
+)
 @path_option("--out", required=True, help="Batch folder to write.")
 @generator_choice_options
 @path_option(
@@ -186,7 +222,7 @@ class _BatchOptions:
     cls=LongNameOption,
     default=None,
     help="The generator's training data set. It turns on the release filter, which drops faces that are too "
-    "close to a training face. Nothing computed from it is saved.",
+    "close to a training face. No face or embedding is saved.",
 )
 @click.option(
     "--false-match-rate",
@@ -194,7 +230,12 @@ class _BatchOptions:
     default=1e-5,
     help="Share of pairs of different people that the release filter may take for a match.",
 )
-@evaluation_holdout_option
+@click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of the people on whom the release filter's threshold is measured. It compares with all faces.",
+)
 @click.option(
     "--filter",
     "filter_kind",
@@ -229,7 +270,10 @@ class _BatchOptions:
     "images of at least 256 pixels a side."
 )
 @mark_signer_options
-@engine_options("Ray workers. [default: one per processor]", note=" They use GPUs only with --device cuda.")
+@engine_options(
+    "Micro-batches to generate at a time. [default: by the processors or GPUs of this machine, or of the Ray cluster]",
+    note=" They use GPUs only with --device cuda.",
+)
 @click.option(
     "--private",
     is_flag=True,
@@ -263,71 +307,115 @@ class _BatchOptions:
 @bundle_options("asked", _BatchOptions)
 @bundle_options("reference", _FilterOptions)
 @bundle_options("origin", SourceOptions)
+@bundle_options("making", _ProducerOptions)
 @target_options
 @tuned_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
     *,
-    asked: _BatchOptions,
+    making: _ProducerOptions,
     out: Path,
-    reference: _FilterOptions,
-    store_url: str | None,
-    cluster: EngineOptions,
-    expression: bool,
-    is_marked: bool,
-    watermark: "WatermarkChoice",
-    mark_signer: "MarkSigner",
     submit: bool,
     key: str | None,
     target: SubmissionTarget,
     wait: int,
-    origin: SourceOptions,
     as_json: bool,
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
     The faces come from a generator, or with --images from another program. The batch is first written to a
-    folder. If the node is down, send it later with `facechain submit --batch`.
+    folder. If the command is stopped, or the node is down, give the same command again to continue.
     """
-    from ...gan.batch.imagestore import ImageStore
-    from ...gan.batch.produce import produce as make_batch
-
+    asked, receipt = making.asked, None
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
-    watermarks = watermark.open()
-    store = ImageStore(store_url or str(target.data_dir.root / STORE_FOLDER))
-    source = origin.open(is_model_registered=asked.model_statement is not None)
-    has_seed, is_on_ray = source.generator is not None or watermarks is not None, cluster.engine == "ray"
-    annotate = _annotator("cpu" if is_on_ray else source.device) if expression else lambda _: None
-    options, warnings = asked.options(source, has_seed=has_seed), asked.warn_of_seed() if has_seed else []
-    marking = _marker(mark_signer, source, target.data_dir, key, watermarks) if is_marked else nullcontext()
+    with _open_producer(making, target.data_dir, key) as producer, bars() as report:
+        warnings = _warn(producer)
+        with producer.batch(out, report) as batch:
+            if seed_file := _seed_file(producer, batch):
+                say(f"the seed of this private batch is kept in {seed_file}")
+            if submit and key:
+                receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
+    _report(producer, batch, receipt, warnings, as_json=as_json)
+
+
+@contextmanager
+def _open_producer(
+    making: _ProducerOptions, data_dir: "DataDir", key: str | None
+) -> "Iterator[BatchProducer]":
+    """Open the source, the release filter and all else that the options name."""
+    from ...gan.batch.description import BatchDescription
+    from ...gan.batch.imagestore import ImageStore
+    from ...gan.batch.producer import BatchProducer
+    from ...gan.batch.seed_store import SeedStore
+
+    asked, choice, cluster = making.asked, making.origin.choice, making.cluster
+    watermarks, is_on_ray = making.watermark.open(), cluster.engine == "ray"
+    store = ImageStore(making.store_url or str(data_dir.root / STORE_FOLDER))
+    source = making.origin.open(is_model_registered=asked.model_statement is not None)
+    additions = {"--mark": making.is_marked, "--watermark": watermarks, "--expression": making.expression}
+    description = BatchDescription.of(
+        source,
+        asked.options(source, choice),
+        reference=making.reference.for_source(source),
+        additions=tuple(name for name, value in additions.items() if value),
+        device=choice.device,
+        store_url=store.url,
+    )
+    if description.options.first != asked.first:
+        say(f"using --first {description.options.first}, where the next person begins")
+    marking = (
+        _marker(making.mark_signer, source, data_dir, key, watermarks) if making.is_marked else nullcontext()
+    )
     with marking as mark:
-        release_filter = _release_filter(reference, source, warnings)
-        work = _ray_work(source, options, store, reference, release_filter) if is_on_ray else None
-        with bars() as report, _engine(work, cluster) as engine:
-            batch = make_batch(
-                out,
-                loaded=source.loaded,
-                model_stages=source.stages,
-                options=options,
-                device=source.device,
-                release_filter=release_filter,
-                store=store,
-                engine=engine,
-                on_progress=report,
-                annotate=annotate,
-                mark=mark,
-                watermarks=watermarks,
-                fit_clusters=fit_default_clusters,
-            )
-    receipt = None
-    if submit and key:
-        receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
-    seed = options.seed if has_seed else None
-    _report(batch, seed, receipt, warnings, has_watermarks=bool(watermarks), as_json=as_json)
+        producer = BatchProducer(
+            description=description,
+            source=source,
+            seeds=SeedStore(folder=data_dir.seeds),
+            draws_seeds=asked.seed is None,
+            store=store,
+            is_on_ray=is_on_ray,
+            ray_address=cluster.ray_address,
+            workers=cluster.workers,
+            annotate=_annotator("cpu" if is_on_ray else choice.device)
+            if making.expression
+            else lambda _: None,
+            mark=mark,
+            watermarks=watermarks,
+            fit_clusters=fit_default_clusters,
+            on_message=say,
+        )
+        with progress_bar(None, "decode", quiet=description.reference is None) as advance:
+            producer = producer.with_filter(lambda _: advance(1))
+        yield producer
+
+
+def _warn(producer: "BatchProducer") -> list[str]:
+    """Report on the reference faces. Print the warnings about the seed and the release filter, and return them."""
+    options, reference = producer.description.options, producer.description.reference
+    warnings = (
+        [GUESSABLE_SEED] if producer.has_seed and not (options.public or options.is_seed_random) else []
+    )
+    if reference is None or producer.release_filter is None:
+        say(
+            "no --reference is given, so the faces are not compared with real people: the batch will name no "
+            "release filter"
+        )
+    else:
+        report_ingest_statistics(reference.path.name, producer.release_filter.census)
+        warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
+    for warning in warnings:
+        say(f"warning: {warning}")
+    return warnings
+
+
+def _seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> str | None:
+    if batch.seed is None or producer.description.options.public:
+        return None
+    return str(producer.seeds.seed_file(batch.seed))
 
 
 def _marker(
     signer: "MarkSigner",
-    source: ImageSource,
+    source: "BatchSource",
     data_dir: "DataDir",
     key: str | None,
     watermarks: "Watermarks | None",
@@ -361,14 +449,14 @@ def _annotator(device: str) -> "Callable[[Path], object]":
 
 
 def _report(
+    producer: "BatchProducer",
     batch: "ProducedBatch",
-    seed: bytes | None,
     receipt: "SubmissionReceipt | None",
     warnings: list[str],
     *,
-    has_watermarks: bool,
     as_json: bool,
 ) -> None:
+    has_watermarks = producer.watermarks is not None
     if has_watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
     result: dict[str, object] = {
@@ -380,7 +468,8 @@ def _report(
         "duplicates_removed": batch.duplicates,
         "withheld": batch.withheld,
         "without_watermark": batch.without_watermark,
-        "seed": None if seed is None else seed.hex(),
+        "seed": None if batch.seed is None else batch.seed.hex(),
+        "next_first": batch.next_first,
     }
     labels = {"batch": "folder", "filter": "release filter"}
     lines = facts(
@@ -391,7 +480,8 @@ def _report(
     if receipt is not None:
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]
-    emit({**result, "terms": batch.terms, "warnings": warnings}, as_json=as_json, lines=lines)
+    result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
+    emit(result, as_json=as_json, lines=lines)
 
 
 def _check_options(
@@ -406,100 +496,3 @@ def _check_options(
         ledger_key_info(data_dir, key)
     if model_statement is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
-
-
-def _release_filter(
-    reference: _FilterOptions, source: ImageSource, warnings: list[str]
-) -> "ReferenceFilter | None":
-    """Build the filter that rejects generated faces which resemble a real training face.
-
-    Returns None if the user gave no training faces. Any warning about the filter is printed and appended to
-    `warnings`.
-    """
-    if reference.faces is None:
-        say(
-            "no --reference is given, so the faces are not compared with real people: the batch will name no "
-            "release filter"
-        )
-        return None
-    from ...consensus.audit.privacy_claims import UNNAMED
-    from ...gan.batch.build_release_filter import calibrate_filter, reference_resolution
-    from ...gan.data.face_framing import framed_like_portraits
-    from ...gan.faces.generation import draws_portraits
-
-    loaded = source.loaded
-    resolution = reference_resolution(min(loaded.width, loaded.height), reference.filter_kind)
-    faces = load_faces(reference.faces, resolution, people=loaded.people)
-    if draws_portraits(loaded):
-        faces = framed_like_portraits(reference.faces, faces)
-    release_filter = calibrate_filter(
-        faces,
-        holdout_share=reference.holdout_share,
-        false_match_rate=reference.false_match_rate,
-        kind=reference.filter_kind,
-        people=loaded.people,
-    )
-    if caveat := release_filter.facts().get(UNNAMED):
-        warnings.append(f"release filter: {caveat}")
-        say(f"warning: {warnings[-1]}")
-    return release_filter
-
-
-def _ray_work(
-    source: ImageSource,
-    options: "ProduceOptions",
-    store: "ImageStore",
-    reference: _FilterOptions,
-    release_filter: "ReferenceFilter | None",
-) -> "RayWork":
-    """Return the job description that the workers of a Ray cluster need to generate a batch of images.
-
-    It has only paths and settings. Each worker loads the generator and the real faces itself.
-    """
-    from ...gan.batch.build_release_filter import open_reference_filter
-    from ...gan.batch.ray_engine import RayWork
-    from ...gan.faces.generation import draws_portraits
-
-    loaded, make_filter = source.generator, None
-    if loaded is None:
-        raise UsageError("--engine ray runs a generator, and --images has none", advice="leave out --engine")
-    if reference.faces is not None:
-        make_filter = partial(
-            open_reference_filter,
-            reference.faces.resolve(),
-            resolution=min(loaded.width, loaded.height),
-            holdout_share=reference.holdout_share,
-            false_match_rate=reference.false_match_rate,
-            kind=reference.filter_kind,
-            people=loaded.people,
-            is_for_portraits=draws_portraits(loaded),
-        )
-    return RayWork(
-        generator=loaded.path.resolve(),
-        digest=loaded.digest,
-        seed=options.seed,
-        micro_batch=options.micro_batch,
-        make_filter=make_filter,
-        store_url=store.url if "://" in store.url else str(Path(store.url).resolve()),
-        reference_digest=None if release_filter is None else release_filter.reference_digest,
-        device="cuda" if source.device == "cuda" else "cpu",
-        portraits=options.portraits,
-    )
-
-
-@contextmanager
-def _engine(work: "RayWork | None", cluster: EngineOptions) -> "Iterator[Engine | None]":
-    """Yield an engine that generates the images of `work` on a Ray cluster, which is joined or started for it.
-
-    If `work` is None, yield None, so that the images are generated in this process.
-    """
-    if work is None:
-        yield None
-        return
-
-    from ...gan.batch.ray_engine import RayEngine
-    from ...media.workers.ray_cluster import connected
-
-    count = cluster.workers or usable_cores()
-    with connected(workers=count, address=cluster.ray_address):
-        yield RayEngine(work, workers=count)

@@ -39,15 +39,33 @@ def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
         details.get(TERMS),
         {weights, details.get("start_sha256"), *details.get("start_parts", "").split()},
     )
-    if CELEBA_GENERATORS.isdisjoint(origins) or (stated or "").startswith(CELEBA_TERMS):
+    return joined_terms(None if CELEBA_GENERATORS.isdisjoint(origins) else CELEBA_TERMS, stated)
+
+
+def joined_terms(binding: str | None, stated: str | None) -> str | None:
+    """Return the terms that come with a model or its images, followed by what the author states beyond them."""
+    if not binding or (stated or "").startswith(binding):
         return stated or None
-    return f"{CELEBA_TERMS}; the author also states: {stated}" if stated else CELEBA_TERMS
+    return (
+        f"{binding}; the author also states: {stated}"
+        if stated and not binding.startswith(stated)
+        else binding
+    )
+
+
+def image_terms(of_model: str | None, generation: Mapping[str, str]) -> str | None:
+    """Return the terms of use of images, given those of the model that they name and their generation stage's details.
+
+    The terms of the generator that made them come first, whichever model the author names.
+    """
+    return joined_terms(model_terms(generation.get("checkpoint_sha256"), generation), of_model)
 
 
 def registered_terms(story: Provenance) -> str | None:
     """Return the terms of use of a registered image, or None if its registration leaves them open."""
     model = story.model
-    return None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
+    of_model = None if model is None else model_terms(model.stage.artifact.hex(), dict(model.stage.details))
+    return image_terms(of_model, generation_details(story))
 
 
 def generation_details(story: Provenance) -> dict[str, str]:

@@ -90,6 +90,7 @@ class BatchFacts:
     clustering: str | None
     filter: str | None
     store: str | None
+    is_seed_random: bool | None = None
 
 
 def encode_images(
@@ -174,11 +175,16 @@ def write_batch(
     return path
 
 
+def building_path(path: Path) -> Path:
+    """Return the name that the batch folder `path` has until it is complete."""
+    return path.with_name(f".{path.name}.building")
+
+
 @contextmanager
 def building_folder(path: Path) -> Iterator[Path]:
     """Provide a folder in which to build a batch. It is renamed to `path` at the end, or removed after an error."""
     check_new(path)
-    building = path.with_name(f".{path.name}.building")
+    building = building_path(path)
     shutil.rmtree(building, ignore_errors=True)
     (building / IMAGES).mkdir(parents=True)
     try:
@@ -213,6 +219,11 @@ def _describe(encoded: EncodedImages, manifest: bytes, facts: BatchFacts) -> dic
         "height": encoded.height,
         "public": facts.public,
         "seed": facts.seed.hex() if facts.public and facts.seed else None,
+        **(
+            {}
+            if facts.seed is None or facts.is_seed_random is None
+            else {"random_seed": facts.is_seed_random}
+        ),
         "micro_batch": facts.micro_batch,
         "manifest_sha256": hashlib.sha256(manifest).hexdigest(),
         "stages": [record.to_json() for record in extend(facts.stages)],

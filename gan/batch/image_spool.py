@@ -1,4 +1,4 @@
-"""Keeps a batch's pixels in a temporary file, so that memory does not grow with the number or size of its images."""
+"""Keeps a batch's pixels in a file, so that memory does not grow with the number or size of its images."""
 
 from __future__ import annotations
 
@@ -43,10 +43,21 @@ class ImageSpool:
 
     def append(self, images: Pixels) -> None:
         """Add the images (N, H, W, 3). Do not call this on a selection, which shares the file."""
-        self._image_shape = images.shape[1:]
         with self._lock:
-            self._file.seek(len(self) * math.prod(self._image_shape))
+            self._file.seek(len(self) * math.prod(images.shape[1:]))
             self._file.write(images.tobytes())
+            self._file.flush()
+        self.adopt(images)
+
+    def read_ahead(self, shape: tuple[int, ...]) -> Pixels:
+        """Return the images of this shape that the file has after those of the sequence, or raise ValueError."""
+        with self._lock:
+            self._file.seek(len(self) * math.prod(shape[1:]))
+            return np.frombuffer(self._file.read(math.prod(shape)), dtype=np.uint8).reshape(shape)
+
+    def adopt(self, images: Pixels) -> None:
+        """Add the images that `read_ahead` returned, without writing them again."""
+        self._image_shape = images.shape[1:]
         self._places += range(len(self), len(self) + len(images))
 
     def select(self, numbers: Sequence[int]) -> ImageSpool:

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from contextlib import ExitStack, suppress
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, TypeVar
+from typing import IO, TYPE_CHECKING, TypeVar
 
 import numpy as np
 
@@ -27,9 +27,10 @@ from ..clusters.files import write_clustering
 from ..clusters.image_features import ClusterBy, open_features
 from ..data.datasets import Pixels
 from ..data.face_framing import SAMPLE_IMAGES
-from ..faces.generation import AnyGenerator, Renderer, image_name, portrait_options_for
-from ..provenance_records import StageRecord, find_label, terms_of, training_record
+from ..faces.generation import AnyGenerator, image_name
+from ..provenance_records import StageRecord, find_label, recorded_terms, terms_of, training_record
 from .data_card import write_data_set
+from .description import open_renderer
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
     BatchFacts,
@@ -41,7 +42,7 @@ from .folder import (
     write_image_files,
     write_records,
 )
-from .image_folder import FolderReader, ImageFolder
+from .image_folder import ImageFolder
 from .image_spool import ImageSpool, chunks, open_spool
 from .imagestore import ImageStore
 from .provenance import ProduceOptions, describe_batch
@@ -50,6 +51,7 @@ from .selection import Progress, Selection, select_images
 
 if TYPE_CHECKING:
     from ..device import Device
+    from .unfinished_run import UnfinishedRun
 
 ResultT = TypeVar("ResultT")
 FitClusters = Callable[[ClusteringOptions, int], ClusteringOptions]
@@ -74,6 +76,10 @@ class ProducedBatch:
     without_watermark: int = 0
     terms: str | None = None
     """The terms of use of the images, if the model's record states them."""
+    next_first: int | None = None
+    """The generator index from which a further batch of this seed has only new people. None for a folder."""
+    seed: bytes | None = field(default=None, repr=False)
+    """The batch's seed, if it has one and a `BatchProducer` made it."""
 
 
 def produce(
@@ -91,6 +97,7 @@ def produce(
     mark: Mark | None = None,
     watermarks: Watermarks | None = None,
     fit_clusters: FitClusters = lambda options, _: options,
+    run: UnfinishedRun | None = None,
 ) -> ProducedBatch:
     """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
@@ -98,9 +105,10 @@ def produce(
     off-chain files before the folder gets its final name, and return a dict of columns for `metadata.jsonl`.
     `watermarks` embeds a watermark in each image. `mark` then adds signed metadata to each file before it is
     hashed, so the same seed gives different files.
-    `fit_clusters` may lower the number of clusters, once the number of images is known.
+    `fit_clusters` may lower the number of clusters, once the number of images is known. The candidates are saved in
+    `run`, and those that it already has are not generated again.
     """
-    options = _with_defaults(options, loaded)
+    options = options.for_source(loaded)
     job = _Job(
         loaded=loaded,
         model_stages=model_stages,
@@ -115,18 +123,19 @@ def produce(
     engine = engine or job.local_engine()
     if mark is not None:
         engine = MarkingEngine(engine, mark=mark, store=store)
-    with open_spool(out.parent) as spool:
-        selection = job.select(engine, spool, fit_clusters)
+    with ExitStack() as stack:
+        if run is None or job.declared is not None:  # a folder is read again, because it may have changed
+            spool, log = stack.enter_context(open_spool(out.parent)), None
+        else:
+            spool, log = stack.enter_context(run.candidate_files())
+        selection = job.select(engine, spool, log, fit_clusters)
         with building_folder(out) as folder:
             batch = job.write(folder, engine, selection, annotate)
+            if run is not None:
+                run.save_written(
+                    folder, {name: value for name, value in asdict(batch).items() if name != "path"}
+                )
     return replace(batch, path=out)
-
-
-def _with_defaults(options: ProduceOptions, loaded: AnyGenerator | ImageFolder) -> ProduceOptions:
-    """Return the options with the defaults of a portrait generator, if that makes the images."""
-    portraits = portrait_options_for(loaded, options.portraits)
-    clustering = options.clustering if portraits is None else options.clustering.for_portraits()
-    return replace(options, portraits=portraits, clustering=clustering)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -164,24 +173,14 @@ class _Job:
         self.options.clustering.check_count(count)
 
     def local_engine(self) -> Engine:
-        loaded, options = self.loaded, self.options
-        source = (
-            FolderReader(loaded, micro_batch=options.micro_batch)
-            if isinstance(loaded, ImageFolder)
-            else Renderer(
-                loaded,
-                seed=options.seed,
-                device=self.device,
-                micro_batch=options.micro_batch,
-                portraits=options.portraits,
-            )
-        )
+        source = open_renderer(self.loaded, self.options, device=self.device, workers=None)
         return LocalEngine(source, release_filter=self.release_filter, store=self.store)
 
     def select(
         self,
         engine: Engine,
         spool: ImageSpool,
+        log: IO[bytes] | None,
         fit_clusters: FitClusters,
     ) -> Selection:
         options = self.options
@@ -191,9 +190,11 @@ class _Job:
             micro_batch=options.micro_batch,
             duplicate_rms=options.duplicate_rms,
             on_progress=self.on_progress,
-            per_person=1 if options.portraits is None else options.portraits.per_person,
+            per_person=options.per_person,
             available=None if self.declared is None else len(self.declared.names),
             spool=spool,
+            log=log,
+            first=options.first,
             # If the clustering needs a face detector that cannot be loaded, that shows at once.
             on_first=lambda images: open_features(options.clustering, sample=images),
         )
@@ -219,7 +220,8 @@ class _Job:
         selection, clustering = selection.without(withheld), clustering.without(withheld)
         encoded = encoded or self._write_images(folder, engine, selection)
         labels, training = clustering.labels.tolist(), training_record(self.model_stages)
-        write_records(folder, encoded, labels=labels, facts=self._facts(encoded, selection, clustering))
+        facts = self._facts(encoded, selection, clustering)
+        write_records(folder, encoded, labels=labels, facts=facts)
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
         columns = annotate(folder)
@@ -242,7 +244,8 @@ class _Job:
             filter=NO_FILTER if self.release_filter is None else self.release_filter.name,
             clusters=len(clustering.centroids),
             without_watermark=self.without_watermark,
-            terms=terms_of(training),
+            terms=recorded_terms(facts.stages) or terms_of(training),
+            next_first=options.next_person(selection.indices[-1] + 1) if self.declared is None else None,
         )
 
     def _write_images(self, folder: Path, engine: Engine, selection: Selection) -> EncodedImages:
@@ -288,6 +291,7 @@ class _Job:
             public=options.public,
             seed=options.seed if self.declared is None or has_watermarks else None,
             micro_batch=options.micro_batch if self.declared is None else 0,
+            is_seed_random=options.is_seed_random,
             stages=stages,
             model=options.model_statement or find_label(stages, StageType.TRAINING),
             clustering=find_label(stages, StageType.CLUSTERING),

@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
-from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS
+from ...consensus.audit.model_terms import CELEBA_TERMS, DECLARED_ORIGIN, TERMS
 from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import MAX_VALUE_BYTES
+from ...consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
 from ...media.marks.generator_model import VERSION_DETAIL, Model
 from ..clusters.clustering import Clustering, ClusteringOptions
@@ -18,9 +18,23 @@ from ..clusters.stage_record import clustering_record as clustering_record  # no
 from ..clusters.stage_record import histogram as histogram  # noqa: PLC0414 - same
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..errors import ConfigError
-from ..faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, WrittenImages
+from ..faces.generation import (
+    DEFAULT_MICRO_BATCH,
+    AnyGenerator,
+    Renderer,
+    WrittenImages,
+    portrait_options_for,
+)
 from ..faces.portrait_options import PortraitOptions
-from ..provenance_records import StageRecord, extend, find_label, make_details, make_record, training_record
+from ..provenance_records import (
+    StageRecord,
+    extend,
+    find_label,
+    make_details,
+    make_record,
+    terms_of,
+    training_record,
+)
 from .folder import EncodedImages
 from .image_folder import ImageFolder
 from .release_filter import ReleaseFilter
@@ -35,7 +49,7 @@ class ProduceOptions:
     """The settings for generating a batch of images, such as their number, the seed and how to cluster them."""
 
     count: int
-    seed: bytes
+    seed: bytes = field(repr=False)
     """For the images of a folder, it only seeds the clustering and the watermarks."""
     micro_batch: int = DEFAULT_MICRO_BATCH
     clustering: ClusteringOptions = field(default_factory=ClusteringOptions)
@@ -48,6 +62,39 @@ class ProduceOptions:
     """
     portraits: PortraitOptions | None = None
     """The people and attributes to draw. Only a portrait generator takes these options."""
+    first: int = 0
+    """The generator index of the first candidate."""
+    is_seed_random: bool | None = None
+    """False for a seed that a person made up, and None if that is unknown."""
+
+    def __post_init__(self) -> None:
+        if self.count > MAX_BATCH_RECORDS:
+            raise ConfigError(
+                f"a batch has at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
+                hint="lower --count, and make several batches",
+            )
+
+    @property
+    def per_person(self) -> int:
+        return 1 if self.portraits is None else self.portraits.per_person
+
+    def next_person(self, index: int) -> int:
+        """Return the first generator index from `index` on with which a person begins."""
+        return -(-index // self.per_person) * self.per_person
+
+    def for_source(self, loaded: AnyGenerator | ImageFolder) -> Self:
+        """Return these options with the defaults of the images' source, and with `first` at the start of a person.
+
+        Raises:
+            ConfigError: the source cannot follow an option.
+        """
+        if self.first and isinstance(loaded, ImageFolder):
+            raise ConfigError(
+                "--first counts the images of a generator, and --images has none", hint="leave it out"
+            )
+        portraits = portrait_options_for(loaded, self.portraits)
+        clustering = self.clustering if portraits is None else self.clustering.for_portraits()
+        return replace(self, portraits=portraits, clustering=clustering, first=self.next_person(self.first))
 
 
 def describe_batch(
@@ -78,6 +125,10 @@ def describe_batch(
             "device": device if isinstance(device, str) else device.torch_device.type
         }
         facts = _rendering_facts(loaded, options.seed, options.micro_batch, options.portraits, computed_by)
+    if options.first:
+        facts["first_index"] = options.first
+    if options.model_statement and (terms := _binding_terms(loaded, model_stages)):
+        facts[TERMS] = terms
     facts |= {
         "candidates": selection.candidates,
         "kept": len(selection.indices),
@@ -93,6 +144,13 @@ def describe_batch(
         added.append(make_record(StageType.FILTER, release_filter.name, facts, source=added[-1].label))
     added.append(clustering_record(clustering, options.clustering, added[-1].label))
     return extend(known, *added)
+
+
+def _binding_terms(loaded: AnyGenerator | ImageFolder, model_stages: tuple[StageRecord, ...]) -> str | None:
+    """Return the terms that apply to a source's images even if the registered model's stage does not state them."""
+    if isinstance(loaded, ImageFolder):
+        return loaded.terms
+    return CELEBA_TERMS if (terms_of(training_record(model_stages)) or "").startswith(CELEBA_TERMS) else None
 
 
 def generation_only(

@@ -7,9 +7,11 @@ task to the next. It builds that filter from the data set itself, so real faces 
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 from typing import Any, ClassVar
@@ -18,21 +20,29 @@ from uuid import UUID, uuid4
 from numpy.typing import NDArray
 
 from ...media.errors import REFUSED
+from ...media.system.resources import usable_cores
+from ...media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
 from ...media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
 from ..data.datasets import Pixels
-from ..errors import CheckpointError, ConfigError, FilterError, ProducerError
+from ..errors import ConfigError, ProducerError
 from ..faces.generation import Renderer
-from ..faces.load_generator import file_digest, open_any_generator
 from ..faces.portrait_options import PortraitOptions
-from .engine import Candidates, OnDone, apply_release_filter
+from .description import BatchDescription, check_same_faces, open_renderer, open_same_generator
+from .engine import Candidates, LocalEngine, OnDone
 from .folder import EncodedImages, encode_images, join_encoded
+from .image_folder import FolderReader
 from .imagestore import ImageStore
+from .provenance import ProduceOptions
 from .release_filter import ReleaseFilter
 
 ENCODE_IMAGES = 512
 """Most images that one Ray task encodes."""
 MAX_RETRIES = 3
 """How often Ray repeats a task whose worker died. A task that exhausts the memory would do so every time."""
+TASKS_PER_SLOT = 2
+"""Tasks that are submitted for each core or GPU of a cluster. Those that wait make an autoscaling cluster grow."""
+GPU_WAIT_SECONDS = 900
+"""How long a cluster that was joined may take to start its first worker with a GPU."""
 
 Rows = dict[str, NDArray[Any]]  # released under this path
 
@@ -45,10 +55,7 @@ class WorkersDiedError(ProducerError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RayWork:
-    """The job description that is sent to every Ray worker.
-
-    It has the paths of the generator and the data set, which each worker loads for itself.
-    """
+    """A job for `RayEngine` whose filter the caller builds. `facechain produce` sends a `BatchDescription` instead."""
 
     generator: Path
     digest: bytes
@@ -63,39 +70,88 @@ class RayWork:
     """`cpu`, or `cuda` to give each rendering task a GPU."""
     portraits: PortraitOptions | None = None
 
+    def open_renderer(self, *, workers: int | None) -> Renderer | FolderReader:
+        options = ProduceOptions(
+            count=1, seed=self.seed, micro_batch=self.micro_batch, portraits=self.portraits
+        )
+        loaded = open_same_generator(self.generator, self.digest)
+        return open_renderer(loaded, options, device=self.device, workers=workers)
+
+    def open_filter(self) -> ReleaseFilter | None:
+        release_filter = None if self.make_filter is None else self.make_filter()
+        check_same_faces(release_filter, self.reference_digest)
+        return release_filter
+
+
+@contextmanager
+def open_ray_engine(
+    description: BatchDescription, *, workers: int | None, address: str | None
+) -> Iterator[RayEngine]:
+    """Join or start a cluster, and provide an engine on it. Its workers use GPUs only for the device `cuda`."""
+    work = replace(description, device="cuda" if description.device == "cuda" else "cpu")
+    with connected(workers=workers or usable_cores(), address=address):
+        yield RayEngine(work, workers=workers, may_grow=joins_cluster(address))
+
 
 class RayEngine:
-    """Renders, filters and encodes images on Ray workers. Use it inside `with connected(...)`."""
+    """Renders, filters and encodes images on Ray workers. Use it inside `with connected(...)`.
 
-    def __init__(self, work: RayWork, *, workers: int) -> None:
+    `workers` is the number of tasks at a time. With None, it follows the cluster's cores or GPUs. `may_grow` says
+    that a cluster without a GPU may still get one.
+    """
+
+    def __init__(
+        self, work: BatchDescription | RayWork, *, workers: int | None, may_grow: bool = False
+    ) -> None:
         self._work = work
         self._workers = workers
+        self._may_grow = may_grow
         self._id = uuid4()
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
         import ray
 
         gpus = int(self._work.device == "cuda")
-        if gpus and not ray.cluster_resources().get("GPU"):  # the tasks would wait for ever
-            raise ConfigError("the Ray cluster has no GPU", hint="add a worker with one, or use --device cpu")
         # Without max_calls=0, Ray would start a new worker for each task that uses a GPU.
         render = ray.remote(num_cpus=1, num_gpus=gpus, max_calls=0, max_retries=MAX_RETRIES)(_render)
         tasks = (render.remote(self._id, self._work, block) for block in blocks)
-        running = list(islice(tasks, self._workers))
+        most = self._tasks_at_once()
+        running = list(islice(tasks, most))
+        if gpus and not cluster_gpus():
+            self._wait_for_gpu(running)
         finished: dict[int, Candidates] = {}
         for block in blocks:
+            if block % most == 0:
+                most = self._tasks_at_once()
             while block not in finished:
                 (ready,), running = ray.wait(running)
-                running += islice(tasks, 1)
+                running += islice(tasks, max(0, most - len(running)))
                 result = _result_of(ready)
                 # Copies are writable, and free their place in Ray's object store.
                 finished[result.block] = deepcopy(result)
             yield finished.pop(block)
 
+    def _tasks_at_once(self) -> int:
+        count_slots = cluster_gpus if self._work.device == "cuda" else cluster_cores
+        return self._workers or TASKS_PER_SLOT * max(1, count_slots())
+
+    def _wait_for_gpu(self, tasks: list[Any]) -> None:
+        """Give an autoscaler the time to start a worker for the tasks, which would otherwise wait for ever."""
+        import ray
+
+        if self._may_grow:
+            logging.getLogger(__name__).warning(
+                "the Ray cluster has no GPU yet; waiting up to %d minutes for it to start one",
+                GPU_WAIT_SECONDS // 60,
+            )
+            if ray.wait(tasks, timeout=GPU_WAIT_SECONDS)[0] or cluster_gpus():
+                return
+        raise ConfigError("the Ray cluster has no GPU", hint="add a worker with one, or use --device cpu")
+
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
         import ray
 
-        step = min(ENCODE_IMAGES, -(-len(indices) // self._workers))
+        step = min(ENCODE_IMAGES, -(-len(indices) // (self._workers or cluster_cores())))
         starts = range(0, len(indices), step)
         remote = ray.remote(num_cpus=1, max_retries=MAX_RETRIES)(_encode_part)
         pending = {}
@@ -136,41 +192,23 @@ class _RenderingWorker:
     loaded: ClassVar[dict[UUID, _RenderingWorker]] = {}
     """The instance in this process, under the id of the `RayEngine` that it works for."""
 
-    def __init__(self, work: RayWork) -> None:
-        digest = file_digest(work.generator) if work.generator.is_file() else None
-        if digest != work.digest:
-            raise CheckpointError(
-                f"a Ray worker has another generator, or none, at {work.generator}",
-                hint="copy the same file to every worker",
-            ).with_values(expected=work.digest.hex(), got="none" if digest is None else digest.hex())
-        self._filter = work.make_filter() if work.make_filter is not None else None
-        if work.reference_digest not in {None, getattr(self._filter, "reference_digest", None)}:
-            raise FilterError(
-                "a Ray worker has other reference faces than those that the release filter records",
-                hint="copy the same data set to every worker",
-            )
-        self._renderer = Renderer(
-            open_any_generator(work.generator)[0],
-            seed=work.seed,
-            device=work.device,
-            micro_batch=work.micro_batch,
-            workers=1,
-            portraits=work.portraits,
+    def __init__(self, work: BatchDescription | RayWork) -> None:
+        self._engine = LocalEngine(
+            work.open_renderer(workers=1), release_filter=work.open_filter(), store=None
         )
 
     def render(self, block: int) -> Candidates:
-        images = self._renderer.render_micro_batch(block)
-        accepted = apply_release_filter(self._filter, images)
-        return Candidates(block=block, images=images, accepted=accepted, computed_by=self._renderer.facts)
+        (rendered,) = self._engine.candidates(range(block, block + 1))
+        return rendered
 
 
-def _render(engine: UUID, work: RayWork, block: int) -> Candidates:
+def _render(engine: UUID, work: BatchDescription | RayWork, block: int) -> Candidates:
     if engine not in _RenderingWorker.loaded:
         _RenderingWorker.loaded = {engine: _RenderingWorker(work)}
     return _RenderingWorker.loaded[engine].render(block)
 
 
-def _encode_part(work: RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:
+def _encode_part(work: BatchDescription | RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:
     encoded = encode_images([int(index) for index in indices], images)
     if work.store_url is not None:
         store = ImageStore(work.store_url)

@@ -199,6 +199,10 @@ class ReferenceFilter:
             held_out,
             "the threshold may rest on pairs of one person and reject too little",
         )
+        self.census = training.census
+        """The counts of the reference files that were used and left out."""
+        self.warnings = list(self._caveat.values())
+        """The reasons for which the filter may reject too little."""
         self.calibration = self._calibrate(held_out, false_match_rate)
 
     @property
@@ -210,10 +214,14 @@ class ReferenceFilter:
 
         `faces` must show other people than the filter's present reference faces.
         """
-        added = [self._embedder.embed(view) for view in (faces.images, faces.images[:, :, ::-1])]
-        self._references = np.concatenate([self._references, *added])
+        self.add_views(faces.images)
         self._count += len(faces)
         self._identities += len(set(faces.identities) - {""})
+
+    def add_views(self, images: Pixels) -> None:
+        """Make the filter also reject what resembles `images`, which show its reference faces in another framing."""
+        added = [self._embedder.embed(view) for view in (images, images[:, :, ::-1])]
+        self._references = np.concatenate([self._references, *added])
 
     def check(self, images: Pixels) -> FilterDecision:
         return FilterDecision(accepted=self._nearest(images) < self.calibration.threshold)
@@ -312,7 +320,7 @@ def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -
             raise FilterError(
                 f"too few {role} identities to calibrate the release filter: {people} of the "
                 f"{MIN_IDENTITIES} needed",
-                hint="use faces of more people, or train with a larger --holdout-share",
+                hint="use faces of more people, or a larger --holdout-share",
             ).with_values(expected=f"at least {MIN_IDENTITIES} people named in labels.csv", got=str(people))
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:

@@ -9,13 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
+from typing import IO
 
 import numpy as np
 from numpy.typing import NDArray
 
+from ...consensus.latent_vectors import MAX_INDEX
 from ..data.datasets import Pixels
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, DuplicateFinder
-from ..errors import FilterError
+from ..errors import ConfigError, FilterError
+from .candidate_log import CandidateLog
 from .engine import Candidates, Engine
 from .image_spool import ImageSpool, open_spool
 
@@ -66,12 +69,15 @@ def select_images(
     available: int | None = None,
     spool: ImageSpool | None = None,
     on_first: Callable[[Pixels], object] = lambda _: None,
+    first: int = 0,
+    log: IO[bytes] | None = None,
 ) -> Selection:
-    """Take images number 0, 1, 2 and so on from `engine`, until `count` acceptable ones have been collected.
+    """Take the images of `engine` from number `first` on, until `count` acceptable ones have been collected.
 
     An image is dropped if it resembles a training face or repeats an earlier image, and with it the others of its
     `per_person` consecutive ones. If the engine has only `available` images, the selection may be smaller than
-    `count`. The images are collected in `spool`, or else in an array. `on_first` gets the first micro-batch.
+    `count`. The images are collected in `spool`, or else in an array. With the spool's `log`, an earlier run is
+    continued (see `CandidateLog`). `on_first` gets the first accepted images. `first` must begin a person.
 
     Raises:
         FilterError: so few images pass that the generator may have memorised its training set.
@@ -81,24 +87,31 @@ def select_images(
             expected="at least 1", got=str(count)
         )
     with open_spool() if spool is None else nullcontext(spool) as images:
-        found = _Collector(images, per_person=per_person, duplicate_rms=duplicate_rms)
-        needed, block = _round_up(count, per_person), 0
-        while len(images) < needed and found.candidates != available:
+        block, skipped = divmod(first, micro_batch)
+        found = _Collector(
+            images, first=first, skipped=skipped, per_person=per_person, duplicate_rms=duplicate_rms
+        )
+        needed, saved = _round_up(count, per_person), CandidateLog(images, log)
+        while len(found.indices) < needed and found.candidates != available:
             if available is None and found.candidates > MAX_CANDIDATES_PER_IMAGE * needed + micro_batch:
                 raise found.too_few(count)
-            wanted = needed - len(images) - found.waiting
+            wanted = needed - len(found.indices) - found.waiting
             if available is not None:
                 wanted = min(wanted, available - found.candidates)
-            blocks = range(block, block + _round_up(wanted, micro_batch) // micro_batch)
-            block = blocks.stop
-            for rendered in engine.candidates(blocks):
-                if not rendered.block:
-                    on_first(rendered.images)
+            stop = _round_up(first + found.candidates + wanted, micro_batch)
+            if stop > MAX_INDEX + 1:
+                raise ConfigError(f"a seed has no images beyond number {MAX_INDEX:,}", hint="lower --first")
+            for rendered in saved.candidates(engine, range(block, stop // micro_batch)):
+                if not found.indices and rendered.accepted.any():
+                    on_first(rendered.images[rendered.accepted])
                 found.add(rendered)
-                on_progress("generate" if available is None else "read", min(len(images), count), count)
-        if not len(images):
+                on_progress(
+                    "generate" if available is None else "read", min(len(found.indices), count), count
+                )
+            block = stop // micro_batch
+        if not found.indices:
             raise found.too_few(count)
-        chosen = images.select(range(min(count, len(images))))
+        chosen = images.select([found.place_of(index) for index in found.indices[:count]])
         return Selection(
             indices=tuple(found.indices[:count]),
             images=chosen[:] if spool is None else chosen,
@@ -110,15 +123,22 @@ def select_images(
 
 
 class _Collector:
-    """Receives the micro-batches in order, stores the acceptable images, and counts the others."""
+    """Receives the micro-batches in order, lists the acceptable images, and counts the others.
 
-    def __init__(self, images: ImageSpool, *, per_person: int, duplicate_rms: float) -> None:
+    `images` has every candidate by then. The first micro-batch begins `skipped` images before number `first`.
+    """
+
+    def __init__(
+        self, images: ImageSpool, *, first: int, skipped: int, per_person: int, duplicate_rms: float
+    ) -> None:
         self.indices: list[int] = []
         self.candidates = self.rejected = self.duplicates = 0
         self.computed_by: dict[str, set[str]] = {}
-        self._images = images
+        self._first, self._skipped = first, skipped
         self._per_person = per_person
-        self._finder = DuplicateFinder(images.__getitem__, rms_levels=duplicate_rms)
+        self._finder = DuplicateFinder(
+            lambda kept: images[self.place_of(self.indices[kept])], rms_levels=duplicate_rms
+        )
         self._incomplete: tuple[Pixels, NDArray[np.bool_]] | None = None
 
     @property
@@ -126,12 +146,18 @@ class _Collector:
         """The number of images whose person has more of them in the next micro-batch."""
         return self.candidates % self._per_person
 
+    def place_of(self, index: int) -> int:
+        """Return where the spool has the image with this generator index."""
+        return index - self._first + self._skipped
+
     def add(self, rendered: Candidates) -> None:
-        images, accepted, first = rendered.images, rendered.accepted, self.candidates - self.waiting
+        new = slice(0 if self.candidates else self._skipped, None)
+        images, accepted = rendered.images[new], rendered.accepted[new]
+        first = self._first + self.candidates - self.waiting
+        self.candidates += len(images)
         if self._incomplete is not None:
             images = np.concatenate([self._incomplete[0], images])
             accepted = np.concatenate([self._incomplete[1], accepted])
-        self.candidates += len(rendered.images)
         for name, value in rendered.computed_by.items():
             self.computed_by.setdefault(name, set()).add(value)
         whole = len(images) - self.waiting
@@ -142,7 +168,6 @@ class _Collector:
         kept = passed[self._finder.add(images[passed], group=self._per_person)]
         self.rejected += whole - len(passed)
         self.duplicates += len(passed) - len(kept)
-        self._images.append(images[kept])
         self.indices += (first + kept).tolist()
 
     def too_few(self, count: int) -> FilterError:

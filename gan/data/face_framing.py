@@ -7,18 +7,23 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
+import cv2
 from PIL import Image
 
 from ...media.anonymization.alignment import Placement
 from ...media.anonymization.crop_geometry_and_attributes import SIDE
 from ...media.anonymization.detection.crop_alignment_check import fits_framing
 from ...media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
-from .datasets import FaceSet, open_dataset
-from .decode_image import Pixels, fit
+from ..errors import DatasetError
+from .datasets import FaceSet
+from .decode_image import Cut, Pixels, decode_image, fit
+from .ingest_statistics import IngestStatistics
+from .list_files import list_files
 
 SAMPLE_IMAGES: Final = 64
 """Most images that are examined to recognise a framing."""
@@ -30,6 +35,9 @@ FAIRFACE_CROP_WIDTH: Final = 1.46
 
 They are the medians over the 958 faces that YuNet finds in FairFace's first 1,000 training images.
 """
+PORTRAIT_SIDE: Final = 128
+"""The size at which training cuts a face. A smaller copy is made from that, as it would be from a generated face."""
+CROP_SIDE_MAX: Final = 8
 
 
 class FaceFraming(StrEnum):
@@ -41,6 +49,40 @@ class FaceFraming(StrEnum):
     """The face from the brows to the chin, as FairFace and the generator `portraits` have it."""
     DETECT = "detect"
     """Anywhere in the image, so that a detector has to find it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SquareCrop:
+    """The part of each image that a portrait generator learns from, in shares of the side of the central square."""
+
+    left: float
+    top: float
+    side: float
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read what `str` gives, or raise ValueError."""
+        left, top, side = map(float, text.split())
+        if not (0 < side < CROP_SIDE_MAX and -side < left < 1 and -side < top < 1):
+            raise ValueError(f"the crop {text:.80} is not a part of the image")
+        return cls(left=left, top=top, side=side)
+
+    def __str__(self) -> str:
+        return f"{self.left} {self.top} {self.side}"
+
+    @property
+    def is_whole(self) -> bool:
+        return (self.left, self.top, self.side) == (0, 0, 1)
+
+    def cut(self, image: Image.Image, resolution: int | None) -> Pixels:
+        """Cut this part out of an image. It is a `Cut`. Beyond the central square, the edge pixels are repeated."""
+        full = min(image.size)
+        step = self.side * full / PORTRAIT_SIDE
+        placement = Placement(
+            origin=complex(self.left, self.top) * full + (step - 1) / 2 * (1 + 1j), step=step
+        )
+        portrait = placement.cut(fit(image, full), PORTRAIT_SIDE, interpolation=cv2.INTER_CUBIC)
+        return fit(Image.fromarray(portrait), resolution)
 
 
 def fixed_placement(framing: FaceFraming, image: Pixels) -> Placement:
@@ -68,14 +110,27 @@ def recognise_framing(images: Sequence[Pixels] | Pixels) -> FaceFraming:
     return best if 2 * fitting[best] >= len(sample) else FaceFraming.DETECT
 
 
-def framed_like_portraits(path: Path, faces: FaceSet) -> FaceSet:
+def framed_like_portraits(path: Path, faces: FaceSet, crop: SquareCrop | None = None) -> FaceSet:
     """Return the data set `faces`, which was read from `path`, in the framing that a portrait generator draws.
 
-    Faces in CelebA's framing are read again and cut, as training cuts them. Others are returned as they are.
+    `crop` is what its training run cut out of these images. Without it, faces in CelebA's framing are cut like
+    FairFace's, and others are returned as they are.
     """
-    if recognise_framing(faces.images) is not FaceFraming.CELEBA:
-        return faces
-    return open_dataset(path, resolution=faces.resolution, cut=_cut_like_fairface)
+    if crop is not None:
+        return faces if crop.is_whole else _cut_again(path, faces, crop.cut)
+    is_wide = recognise_framing(faces.images) is FaceFraming.CELEBA
+    return _cut_again(path, faces, _cut_like_fairface) if is_wide else faces
+
+
+def _cut_again(path: Path, faces: FaceSet, cut: Cut) -> FaceSet:
+    """Cut the same faces out of their files, so that they are not shrunk before the cut enlarges them."""
+    images, rows = faces.images.copy(), {name: row for row, name in enumerate(faces.names)}
+    for file in list_files(path, IngestStatistics()):
+        if file.name in rows:
+            images[rows.pop(file.name)] = decode_image(file.path, file.read(), faces.resolution, cut=cut)
+    if rows:
+        raise DatasetError(f"{path} changed while it was read", hint="wait until it is complete")
+    return replace(faces, images=images)
 
 
 def _cut_like_fairface(image: Image.Image, resolution: int | None) -> Pixels:

@@ -62,6 +62,18 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
             ray.shutdown()
 
 
+def joins_cluster(address: str | None) -> bool:
+    """Return whether `connected` joins an existing cluster for this address, instead of starting one."""
+    return (address or os.environ.get("RAY_ADDRESS") or _OWN_CLUSTER) != _OWN_CLUSTER
+
+
+def cluster_gpus() -> int:
+    """Return how many GPUs the connected Ray cluster has now."""
+    import ray
+
+    return int(ray.cluster_resources().get("GPU", 0))
+
+
 def cluster_cores() -> int:
     """Return how many cores the connected Ray cluster has now; at least 1."""
     import ray

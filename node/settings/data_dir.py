@@ -72,6 +72,11 @@ class DataDir:
         return self.root / "certificate"
 
     @property
+    def seeds(self) -> Path:
+        """The folder in which `facechain produce` keeps the seeds of private batches."""
+        return self.root / "seeds"
+
+    @property
     def audits(self) -> Path:
         """The folder in which audits save the newest verified checkpoint and block headers of each network."""
         return self.root / "audits"

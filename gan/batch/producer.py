@@ -1,0 +1,195 @@
+"""Makes batches from a description, one after the other, and continues a run that was stopped.
+
+This is what `facechain produce` does apart from reading options and talking to a node:
+
+    with producer.batch(out) as batch:
+        submit(batch.path)
+
+If the process ends anywhere in that statement, the same statement goes on with the same seed and images.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Self
+
+from ...consensus.latent_vectors import SEED_BYTES
+from ...consensus.statement import seed_commitment
+from ...media.watermark.interface import Watermarks
+from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
+from .description import BatchDescription
+from .engine import Engine, LocalEngine
+from .folder import Mark, check_new
+from .imagestore import ImageStore
+from .produce import FitClusters, ProducedBatch, produce
+from .ray_engine import open_ray_engine
+from .release_filter import ReferenceFilter
+from .seed_store import SeedStore, SeedUse
+from .selection import Progress
+from .source import BatchSource
+from .unfinished_run import UnfinishedRun, open_run, unfinished_folder
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchProducer:
+    """A batch's description, with all that is opened once for any number of such batches.
+
+    `produce` explains `store`, `annotate`, `mark`, `watermarks` and `fit_clusters`.
+    """
+
+    description: BatchDescription
+    source: BatchSource
+    seeds: SeedStore
+    draws_seeds: bool
+    """Whether each batch that has a seed gets a random one, in place of the description's."""
+    release_filter: ReferenceFilter | None = None
+    """Set by `with_filter`."""
+    store: ImageStore | None = None
+    is_on_ray: bool = False
+    ray_address: str | None = None
+    workers: int | None = None
+    annotate: Callable[[Path], object] = lambda _: None
+    mark: Mark | None = None
+    watermarks: Watermarks | None = None
+    fit_clusters: FitClusters = lambda options, _: options
+    notes_seed_use: bool = True
+    """Whether to note each batch's people in `seeds`, which takes a small file for each seed."""
+    on_message: Callable[[str], object] = lambda _: None
+    """Receives notes and warnings for the user. None of them has a seed."""
+
+    def __post_init__(self) -> None:
+        if self.is_on_ray and self.source.generator is None:
+            raise ConfigError(
+                "--engine ray runs a generator, and --images has none", hint="leave out --engine"
+            )
+
+    @property
+    def has_seed(self) -> bool:
+        """Whether a batch depends on a seed that goes on the chain, or whose hash does."""
+        return self.source.generator is not None or self.watermarks is not None
+
+    def with_filter(self, on_image: Callable[[int], object] | None = None) -> Self:
+        """Return this producer with the description's release filter opened. Otherwise each batch opens it anew."""
+        release_filter = self.release_filter or self.description.open_filter(on_image)
+        digest = None if release_filter is None else release_filter.reference_digest
+        description = replace(self.description, reference_digest=digest)
+        return replace(self, description=description, release_filter=release_filter)
+
+    @contextmanager
+    def batch(self, out: Path, on_progress: Progress = lambda *_: None) -> Iterator[ProducedBatch]:
+        """Make the batch folder `out`, or continue its stopped run. The `with` block is for delivering it.
+
+        If the block fails, the next call yields the same batch at once.
+
+        Raises:
+            BatchFolderError: `out` exists, or belongs to a stopped run of another batch.
+        """
+        if not unfinished_folder(out).exists():
+            check_new(out)
+        with open_run(out) as run:
+            yield self.with_filter()._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
+
+    def _complete(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
+        is_drawn = self.draws_seeds and self.has_seed
+        stopped = run.stopped_seed(self.description, self.seeds, is_seed_drawn=is_drawn)
+        counts = None if stopped is None else run.written()
+        if counts is None:
+            check_new(run.out)
+        seed = stopped or (secrets.token_bytes(SEED_BYTES) if is_drawn else self.description.options.seed)
+        description = self.description.with_seed(seed)
+        if self.has_seed:
+            self._guard_seed(seed)
+        if stopped is None:
+            self._warn_of_repeats(seed)
+            run.begin(description, is_seed_drawn=is_drawn)
+        else:
+            self.on_message(f"continuing the stopped run of {run.out}")
+        batch = (
+            self._make(description, run, on_progress)
+            if counts is None
+            else ProducedBatch(path=run.out, **counts)
+        )
+        run.drop_candidates()
+        if self.notes_seed_use and batch.next_first is not None:
+            self.seeds.note_use(seed, self._use(batch.next_first))
+        return replace(batch, seed=seed if self.has_seed else None)
+
+    def _guard_seed(self, seed: bytes) -> None:
+        """Keep the seed of a private batch, and refuse to publish one that was kept."""
+        options = self.description.options
+        if not options.public:
+            self.seeds.keep_private(seed)
+            if any(use.public for use in self.seeds.uses(seed)):
+                self.on_message(
+                    "warning: a public batch was made from this seed. Anyone who has that batch can generate this one"
+                )
+        elif self.seeds.private_seed(seed_commitment(seed)) is not None:
+            risk = "a private batch has this seed. A public batch publishes it, so that anyone can generate the private images"
+            # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
+            if options.first or options.is_seed_random is not False:
+                raise ConfigError(
+                    risk,
+                    hint=f"add --private. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
+                )
+            self.on_message(f"warning: {risk}")
+
+    def _warn_of_repeats(self, seed: bytes) -> None:
+        options = self.description.options
+        new = self._use(options.first + options.count)
+        earlier = [use for use in self.seeds.uses(seed) if use.generator_sha256 == new.generator_sha256]
+        if any(use.first_person < new.next_person and new.first_person < use.next_person for use in earlier):
+            free = max(use.next_person for use in earlier) * options.per_person
+            self.on_message(
+                f"warning: an earlier batch of this seed already has some of these people. New ones start at --first {free}"
+            )
+
+    def _use(self, stop: int) -> SeedUse:
+        options = self.description.options
+        return SeedUse(
+            generator_sha256=self.description.generator_sha256 or "",
+            first_person=options.first // options.per_person,
+            next_person=-(-stop // options.per_person),
+            public=options.public,
+        )
+
+    def _make(
+        self, description: BatchDescription, run: UnfinishedRun, on_progress: Progress
+    ) -> ProducedBatch:
+        is_new = not run.holds_work
+        try:
+            with self._engine(description) as engine:
+                return produce(
+                    run.out,
+                    loaded=self.source.loaded,
+                    model_stages=self.source.stages,
+                    options=description.options,
+                    device=description.device,
+                    release_filter=self.release_filter,
+                    store=self.store,
+                    engine=engine,
+                    on_progress=on_progress,
+                    annotate=self.annotate,
+                    mark=self.mark,
+                    watermarks=self.watermarks,
+                    fit_clusters=self.fit_clusters,
+                    run=run,
+                )
+        except (CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError):
+            # The options or the input are wrong, so make way for the corrected command. On a cluster, the fault may
+            # be that of one worker, which must not cost the work of the others.
+            if is_new and not self.is_on_ray:
+                run.clear()
+            raise
+
+    @contextmanager
+    def _engine(self, description: BatchDescription) -> Iterator[Engine]:
+        if self.is_on_ray:
+            with open_ray_engine(description, workers=self.workers, address=self.ray_address) as engine:
+                yield engine
+        else:
+            renderer = description.open_renderer(self.source.loaded, workers=self.workers)
+            yield LocalEngine(renderer, release_filter=self.release_filter, store=self.store)

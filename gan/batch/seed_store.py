@@ -1,0 +1,79 @@
+"""Keeps the seeds of private batches in the author's data directory, and notes which people each seed has given.
+
+Files are named by the seed's commitment, which the batch's generation stage and the chain show:
+
+    COMMITMENT.seed     the seed of a private batch, in hex
+    COMMITMENT.used     a line of JSON for each batch that was generated from the seed
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from ...consensus.statement import seed_commitment
+from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ..errors import ConfigError
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SeedUse:
+    """The people that one batch took from a seed. Only a portrait generator draws a person more than once."""
+
+    generator_sha256: str
+    first_person: int
+    next_person: int
+    public: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SeedStore:
+    """The folder `seeds` of a data directory, which only its owner can read."""
+
+    folder: Path
+
+    def seed_file(self, seed: bytes) -> Path:
+        return self.folder / f"{seed_commitment(seed).hex()}.seed"
+
+    def keep_private(self, seed: bytes) -> None:
+        """Save a private batch's seed, so that it also survives a power cut."""
+        try:
+            self._create()
+            write_file(
+                self.seed_file(seed), f"{seed.hex()}\n".encode(), mode=0o600, durability=Durability.NAME
+            )
+        except (PermissionError, NotADirectoryError, FileExistsError) as error:
+            raise ConfigError(
+                f"cannot keep the seed of this private batch in {self.folder}: {error.strerror}",
+                hint="choose another --data-dir",
+            ) from error
+        sync_folder(self.folder.parent)
+
+    def private_seed(self, commitment: bytes) -> bytes | None:
+        """Return the private seed with this commitment, or None if it is not kept here."""
+        with suppress(OSError, ValueError):
+            seed = bytes.fromhex((self.folder / f"{commitment.hex()}.seed").read_text(encoding="ascii"))
+            return seed if seed_commitment(seed) == commitment else None
+        return None
+
+    def note_use(self, seed: bytes, use: SeedUse) -> None:
+        """Note a batch of this seed, if the folder can be written. The notes serve only for warnings."""
+        with suppress(OSError):
+            self._create()
+            if use not in self.uses(seed):
+                with self.seed_file(seed).with_suffix(".used").open("a", encoding="ascii") as file:
+                    file.write(json.dumps(asdict(use)) + "\n")
+
+    def uses(self, seed: bytes) -> list[SeedUse]:
+        found = []
+        with suppress(OSError):
+            for line in self.seed_file(seed).with_suffix(".used").read_bytes().splitlines():
+                with suppress(TypeError, ValueError):
+                    found.append(SeedUse(**json.loads(line)))
+        return found
+
+    def _create(self) -> None:
+        for folder in (self.folder.parent, self.folder):
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -1,0 +1,92 @@
+"""The source of a batch's images: a generator, or a folder that another program filled.
+
+A source knows its model's records, the terms on which its images may be used, and how that model saw real faces.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from ...consensus.audit.model_terms import joined_terms
+from ...consensus.enums_and_permissions import StageType
+from ...media.marks.generator_model import Model
+from ..errors import ConfigError
+from ..faces.generation import AnyGenerator, draws_portraits
+from ..faces.load_generator import find_built_in
+from ..faces.training_framing import training_crop
+from ..provenance_records import StageRecord, terms_of, training_record
+from .build_release_filter import ReferenceFaces
+from .image_folder import ImageFolder
+from .provenance import declare_model
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchSource:
+    """An open generator or folder of images, with the records of its model."""
+
+    loaded: AnyGenerator | ImageFolder
+    stages: tuple[StageRecord, ...]
+    model: Model | None
+    """The model as the user declared it."""
+
+    @classmethod
+    def of_generator(
+        cls,
+        loaded: AnyGenerator,
+        stages: tuple[StageRecord, ...],
+        *,
+        model: Model | None = None,
+        terms: str | None = None,
+    ) -> Self:
+        """Return a generator as a source. The user may declare the name and terms of any but a built-in one."""
+        if (model is not None or terms is not None) and find_built_in(loaded.digest):
+            raise ConfigError(
+                "--model and --terms describe your own model, and this generator is built in",
+                hint="add --images FOLDER or --generator PATH, or leave them out",
+            )
+        stages = declare_model(stages, model=model, terms=terms, weights=loaded.digest)
+        return cls(loaded=loaded, stages=stages, model=model)
+
+    @classmethod
+    def of_folder(cls, folder: ImageFolder, *, model: Model | None, terms: str | None = None) -> Self:
+        """Return a folder as a source. The user's `terms` are added to those that were recorded with its images."""
+        if model is not None and folder.terms is not None:
+            terms = joined_terms(folder.terms, terms)
+        return cls(
+            loaded=folder, stages=declare_model((), model=model, terms=terms, weights=None), model=model
+        )
+
+    @property
+    def generator(self) -> AnyGenerator | None:
+        """The generator, or None for a folder."""
+        return None if isinstance(self.loaded, ImageFolder) else self.loaded
+
+    @property
+    def available(self) -> int | None:
+        """The number of images in a folder, or None for a generator."""
+        return len(self.loaded.names) if isinstance(self.loaded, ImageFolder) else None
+
+    @property
+    def terms(self) -> str | None:
+        """The terms of use that the model's record states."""
+        return terms_of(training_record(self.stages))
+
+    def reference_faces(
+        self, path: Path, *, kind: str, false_match_rate: float, holdout_share: float
+    ) -> ReferenceFaces:
+        """Describe a release filter that sees the real faces at `path` as this source's model saw them."""
+        loaded = self.loaded
+        data_sets = [stage.artifact.hex() for stage in self.stages if stage.stage_type is StageType.DATASET]
+        return ReferenceFaces(
+            path=path.resolve(),
+            kind=kind,
+            false_match_rate=false_match_rate,
+            holdout_share=holdout_share,
+            resolution=min(loaded.width, loaded.height),
+            people=loaded.people,
+            is_for_portraits=draws_portraits(loaded),
+            crop=training_crop(loaded),
+            training_digest=data_sets[-1] if data_sets else None,
+        )

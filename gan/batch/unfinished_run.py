@@ -1,0 +1,187 @@
+"""The folder `.NAME.unfinished`, from which a stopped run of the batch folder NAME continues.
+
+    run.json                            the batch's description
+    pixels.bin, micro-batches.jsonl     the candidates so far (see `candidate_log`)
+    written.json                        the batch's counts, once its folder is complete
+
+The folder exists until the batch has been delivered, and is locked while a process works on it. It never has the
+seed of a private batch.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, Final
+
+from ...media.files.atomic_write import write_file
+from ...media.files.locks import file_lock
+from ..errors import BatchFolderError, ProducerError
+from ..faces.generation import MANIFEST_FILE
+from ..faces.load_generator import file_digest
+from ..json_files import canonical_json, read_document
+from .description import BatchDescription
+from .folder import building_path
+from .image_spool import ImageSpool
+from .seed_store import SeedStore
+
+FORMAT: Final = "facechain-unfinished-run-1"
+RUN_FILE: Final = "run.json"
+PIXELS_FILE: Final = "pixels.bin"
+LOG_FILE: Final = "micro-batches.jsonl"
+WRITTEN_FILE: Final = "written.json"
+LOCK_FILE: Final = "lock"
+
+
+def unfinished_folder(out: Path) -> Path:
+    """Return the folder that exists while the batch `out` is being made or delivered, and after that was stopped."""
+    return out.parent / f".{out.name}.unfinished"
+
+
+def discard_unfinished(out: Path) -> None:
+    """Delete what a run of the batch `out` has left beside that folder."""
+    (unfinished_folder(out) / RUN_FILE).unlink(missing_ok=True)  # without it, the other files are ignored
+    for folder in (building_path(out), unfinished_folder(out)):
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+@contextmanager
+def open_run(out: Path) -> Iterator[UnfinishedRun]:
+    """Create and lock the run of the batch folder `out`. After an error, it stays only if it holds any work.
+
+    Raises:
+        BatchFolderError: another process is making that batch.
+    """
+    run = UnfinishedRun(out=out, folder=unfinished_folder(out))
+    run.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(file_lock(run.folder / LOCK_FILE))
+        except (BlockingIOError, FileNotFoundError) as error:
+            raise BatchFolderError(
+                f"another process is making the batch {out}",
+                hint="wait for it to end, or choose another --out",
+            ) from error
+        except OSError:
+            pass  # some network file systems have no locks
+        try:
+            yield run
+        except Exception:
+            if not run.holds_work:
+                discard_unfinished(out)
+            raise
+        discard_unfinished(out)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnfinishedRun:
+    """The files of one run, which `open_run` has locked."""
+
+    out: Path
+    folder: Path
+
+    @property
+    def holds_work(self) -> bool:
+        """Whether any candidates are saved, or the batch is written."""
+        log = self.folder / LOG_FILE
+        return (log.exists() and log.stat().st_size > 0) or (self.folder / WRITTEN_FILE).exists()
+
+    def begin(self, description: BatchDescription, *, is_seed_drawn: bool) -> None:
+        """Save the description of a new run, in place of all that the folder holds."""
+        self.clear()
+        options = description.options
+        content = {
+            "format": FORMAT,
+            "description": description.to_json(),
+            "seed": options.seed.hex() if options.public else None,
+            "is_seed_drawn": is_seed_drawn,
+        }
+        write_file(self.folder / RUN_FILE, json.dumps(content, indent=2).encode() + b"\n")
+
+    def clear(self) -> None:
+        for name in (RUN_FILE, WRITTEN_FILE, LOG_FILE, PIXELS_FILE):
+            (self.folder / name).unlink(missing_ok=True)
+
+    def stopped_seed(self, asked: BatchDescription, seeds: SeedStore, *, is_seed_drawn: bool) -> bytes | None:
+        """Return the seed of the stopped run that `asked` continues, or None if there is no stopped run.
+
+        With `is_seed_drawn`, the user named no seed, so any that was drawn at random will do.
+
+        Raises:
+            BatchFolderError: the folder holds the run of another batch, or is damaged.
+        """
+        is_moved = (self.folder / WRITTEN_FILE).exists() and not (self.folder / PIXELS_FILE).exists()
+        if not (self.folder / RUN_FILE).exists() or (is_moved and not self.out.exists()):
+            return None
+        try:
+            saved = read_document(self.folder / RUN_FILE) or {}
+            if saved["format"] != FORMAT:
+                raise ValueError(f"its format is not {FORMAT}")
+            seed, commitment = asked.options.seed, saved["description"]["seed_commitment"]
+            stopped = BatchDescription.from_json(saved["description"], seed)
+            takes_seed = is_seed_drawn and saved["is_seed_drawn"]
+            kept = (
+                bytes.fromhex(saved["seed"])
+                if saved["seed"]
+                else seeds.private_seed(bytes.fromhex(commitment))
+            )
+        except (KeyError, TypeError, ValueError, ProducerError) as error:
+            raise BatchFolderError(
+                f"cannot read the stopped run in {self.folder}: {error}",
+                hint="delete that folder to start again",
+            ) from error
+        differences = stopped.differences(asked)
+        if not takes_seed and commitment != asked.to_json()["seed_commitment"]:
+            differences.append("--seed")
+        if differences:
+            raise self._other_batch(stopped, differences)
+        if takes_seed and kept is None:
+            raise BatchFolderError(
+                f"{self.folder} holds a stopped run of a private batch, whose seed is not in {seeds.folder}",
+                hint="give that run's --data-dir or --seed, or delete its folder to start again",
+            )
+        return kept if takes_seed else seed
+
+    def _other_batch(self, stopped: BatchDescription, differences: list[str]) -> BatchFolderError:
+        found = f"{stopped.summary()}. This command differs in {' and '.join(differences)}"
+        if self.out.exists():
+            return BatchFolderError(
+                f"the batch folder {self.out} already exists, with {found}", hint="choose another --out"
+            )
+        return BatchFolderError(
+            f"{self.folder} holds a stopped run of {found}",
+            hint="give the earlier command to continue it, choose another --out, or delete that folder",
+        )
+
+    @contextmanager
+    def candidate_files(self) -> Iterator[tuple[ImageSpool, IO[bytes]]]:
+        """Open the spool and its log, with what an earlier process saved in them."""
+        for name in (PIXELS_FILE, LOG_FILE):
+            (self.folder / name).touch()
+        with (self.folder / PIXELS_FILE).open("r+b") as pixels, (self.folder / LOG_FILE).open("r+b") as log:
+            yield ImageSpool(pixels), log
+
+    def drop_candidates(self) -> None:
+        """Free the disk space of the candidates, once the batch folder has its final name."""
+        for name in (PIXELS_FILE, LOG_FILE):
+            (self.folder / name).unlink(missing_ok=True)
+
+    def save_written(self, building: Path, counts: Mapping[str, object]) -> None:
+        """Record that the batch in `building` is complete. Call this before that folder gets its final name."""
+        content = {"manifest_sha256": file_digest(building / MANIFEST_FILE).hex(), "counts": counts}
+        write_file(self.folder / WRITTEN_FILE, canonical_json(content))
+
+    def written(self) -> dict[str, Any] | None:
+        """Return the counts given to `save_written`, or None unless that very batch has its final name."""
+        saved, manifest = read_document(self.folder / WRITTEN_FILE), self.out / MANIFEST_FILE
+        if (
+            saved is None
+            or not manifest.is_file()
+            or saved.get("manifest_sha256") != file_digest(manifest).hex()
+        ):
+            return None
+        return dict(saved["counts"])
