@@ -38,6 +38,7 @@ __all__ = (
     "RefusedError",
     "UnreachableError",
     "UsageError",
+    "describe",
     "report",
 )
 
@@ -130,7 +131,7 @@ def report(error: BaseException, *, debug: bool = False) -> ExitCode:
             "facechain: run again with --debug and report it"
         )
         return ExitCode.INTERNAL
-    _print_error(f"error: {_describe(chosen)}")
+    _print_error(f"error: {describe(chosen)}")
     return code
 
 
@@ -162,7 +163,8 @@ def _known_code(error: BaseException) -> ExitCode | None:
     return ExitCode.REFUSED if callable(getattr(error, "diagnostics", None)) else None
 
 
-def _describe(error: BaseException) -> str:
+def describe(error: BaseException) -> str:
+    """Return one line that says what went wrong, and what to do."""
     if isinstance(error, click.ClickException):
         return _describe_click(error)
     if isinstance(error, ModuleNotFoundError):

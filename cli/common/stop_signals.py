@@ -1,8 +1,8 @@
-"""Lets training commands finish their current step after SIGINT or SIGTERM, instead of exiting at once."""
+"""Lets commands that run for long end in order after SIGINT or SIGTERM."""
 
 import signal
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from ..errors import ExitCode
 from .output import say
@@ -23,6 +23,23 @@ def stop_on_signals() -> Iterator[Callable[[], bool]]:
         signal.signal(number, ask)
     try:
         yield lambda: asked
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def until_stopped() -> Iterator[None]:
+    """End the `with` block without an error on SIGINT or SIGTERM, which are the usual end of a service."""
+
+    def interrupt(*_: object) -> None:
+        signal.raise_signal(signal.SIGINT)  # asyncio handles that one, and cancels its task in order
+
+    handlers = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: interrupt}
+    before = {number: signal.signal(number, handler) for number, handler in handlers.items()}
+    try:
+        with suppress(KeyboardInterrupt):
+            yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)

@@ -5,23 +5,21 @@ The commands call the node's HTTP API. Those that change something need the node
 
 from __future__ import annotations
 
-import re
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from ..common.durations import duration_seconds
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from ..common.output import columns, emit, say
-from ..errors import RefusedError, UsageError
+from ..errors import RefusedError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from ...node.settings.data_dir import DataDir
 
-_SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
-_DURATION: Final = re.compile(r"([1-9][0-9]{0,9})([smhd])")
 _KEY_DIGITS_SHOWN: Final = 16
 
 
@@ -120,7 +118,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
     Anybody can make a new node key, so ban the address or network to keep somebody out for good.
     """
     _check_peer(peer, is_endpoint=False)
-    content: dict[str, object] = {"peer": peer, "seconds": _seconds(duration)}
+    content: dict[str, object] = {"peer": peer, "seconds": duration_seconds(duration, "--for")}
     if reason is not None:
         content["reason"] = reason
     answer = _call_api(api, data_dir, "POST", "/v1/bans", content=content)
@@ -215,16 +213,6 @@ def _call_api(
         as_admin=method != "GET",
     )
     return answer
-
-
-def _seconds(text: str) -> int:
-    match = _DURATION.fullmatch(text.strip())
-    if match is None:
-        raise UsageError(
-            f"--for {text[:80]!r} is not a duration",
-            advice="write a number followed by s, m, h or d, such as 30m or 7d",
-        )
-    return int(match[1]) * _SECONDS[match[2]]
 
 
 def _time(milliseconds: int) -> str:

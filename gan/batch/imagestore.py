@@ -123,6 +123,22 @@ class ImageStore:
         with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="upload") as pool:
             list(pool.map(self.put, waiting))
 
+    def remove(self, names: Iterable[bytes]) -> None:
+        """Delete the image files with these hashes. One that is not stored is passed over."""
+
+        def remove_one(name: bytes) -> None:
+            with contextlib.suppress(FileNotFoundError):
+                self._files.rm_file(self.path(name))
+
+        waiting = iter(names)
+        try:
+            for name in islice(waiting, 1 if self._has_buckets else None):  # as in `put_all`
+                remove_one(name)
+            with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
+                list(pool.map(remove_one, waiting))
+        except Exception as error:  # see `check`
+            raise ImageStoreError(f"cannot delete from the image store {self.url}: {error}") from error
+
     def _size(self, path: str) -> int | None:
         try:
             return os.stat(path).st_size if self._is_local else int(self._files.info(path)["size"])
