@@ -172,6 +172,8 @@ class ApiServer:
                 files=None if config.images is None else config.images.uploaded,
                 max_file_bytes=config.object_bytes_max,
             )
+            if config.on_demand is not None:
+                objects.is_at_peer = config.on_demand.expects
         reader, links = SnapshotReader(self._node.chain), LinkProver(config.links)
         self._context = ApiContext(
             node=self._node,

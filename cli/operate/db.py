@@ -32,26 +32,29 @@ def db() -> None:
     "--level",
     type=click.IntRange(0, 4),
     default=3,
-    help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies and signatures, 3 "
+    help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies, signatures and image files, 3 "
     "indexes, undo data and state, and 4 replays all blocks.",
 )
 @maintained_data_dir_option
 @json_option
 def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
-    """Check the store for damage. The node must be stopped.
+    """Check the store and the image files for damage. The node must be stopped.
 
     If there is damage, the command names the first place and exits with 2. If --data-dir is a backup, the
     command also checks that it was finished, and that none of its files is missing or changed.
+
+    A node's damaged image files are set aside, and its next start fetches good copies.
     """
     from ...node.maintenance.errors import StoreDamage
     from ...node.maintenance.verify import Level, verify_data_dir
+    from ...node.maintenance.verify_images import ImageDamage
     from ...node.store.backup_marker import BackupUnusable
     from ...node.store.errors import StoreCorrupt
 
     try:
         with bars() as progress:
             report = verify_data_dir(data_dir, Level(level), progress)
-    except (StoreDamage, StoreCorrupt, BackupUnusable) as damage:
+    except (StoreDamage, StoreCorrupt, BackupUnusable, ImageDamage) as damage:
         if as_json:
             emit({"level": level, "damage": str(damage)}, as_json=True, lines=())
         raise

@@ -81,6 +81,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     if age < 0 and (content.get("clock") or {}).get("state", "ok") != "ok":
         behind, dated = "stalled", f"dated {timedelta(seconds=-age)} in the future"
     checkpoint = content.get("checkpoint")
+    missing = content.get("missing_files")
     return [
         ("network", f"{content['name']} {content['network_id']}"),
         ("height", f"{content['height']}, {behind}"),
@@ -91,6 +92,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
             "waiting",
             f"{pool['statements']} statement{'s' * (pool['statements'] != 1)}, {pool['bytes']} bytes",
         ),
+        ("published files", "not counted" if missing is None else f"{missing['count']:,} missing"),
         ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
         ("version", content["version"]),

@@ -140,7 +140,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
-            "stale_tip",
+            "stale_tip", "missing_files",
             "sole_producer",
             network_id=HEX,
             name=TEXT,
@@ -182,6 +182,9 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             ),
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
+            missing_files=maybe(
+                record(count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT)
+            ),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
             uploads=maybe(
                 record(

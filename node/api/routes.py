@@ -350,7 +350,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/objects/{hash}",
         read.get_object,
-        "An image that this node stores, by file hash",
+        "An image by file hash, which the node fetches from its peers if it lacks it",
         answers=("image/png", "image/webp"),
         errors=(404,),
     ),

@@ -76,8 +76,12 @@ class Thumbnails:
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
 
-    async def get(self, objects: ImageFileStore, digest: bytes) -> Thumbnail | None:
+    async def get(
+        self, objects: ImageFileStore, digest: bytes, fetched: bytes | None = None
+    ) -> Thumbnail | None:
         """Return the thumbnail of a stored image by file hash, or None if the image is not available.
+
+        `fetched` is the file, if it is not stored but was just fetched from a peer.
 
         Raises:
             ApiProblem: 503 `busy`, if too many requests are waiting.
@@ -86,7 +90,7 @@ class Thumbnails:
         kept = self._kept.pop(digest, None)
         if kept is not None:
             self._kept[digest] = kept  # mark as most recently used
-            is_held = await loop.run_in_executor(None, objects.__contains__, digest)
+            is_held = fetched is not None or await loop.run_in_executor(None, objects.__contains__, digest)
             return kept if is_held else None
         if self._waiting >= WAITING_MAX:
             raise ApiProblem(
@@ -97,17 +101,17 @@ class Thumbnails:
             )
         self._waiting += 1
         try:
-            made = await self._make(objects, digest)
+            made = await self._make(objects, digest, fetched)
         finally:
             self._waiting -= 1
         if made is not None:
             self._keep(digest, made)
         return made
 
-    async def _make(self, objects: ImageFileStore, digest: bytes) -> Thumbnail | None:
+    async def _make(self, objects: ImageFileStore, digest: bytes, fetched: bytes | None) -> Thumbnail | None:
         loop = asyncio.get_running_loop()
         async with self._making:  # so that only one file is in memory
-            data = await loop.run_in_executor(self._thread, objects.get, digest)
+            data = fetched or await loop.run_in_executor(self._thread, objects.get, digest)
             if data is None:
                 return None
             async with self.uploads.alone_if_large(data):
@@ -138,6 +142,12 @@ async def thumbnail(request: web.Request) -> web.Response:
     """Handle `GET /thumbnail/{hash}`: return the thumbnail of an image by its file hash."""
     digest, objects = path_hash(request, "hash"), context_of(request).objects
     made = None if objects is None else await request.app[THUMBNAILS].get(objects, digest)
+    if (
+        made is None
+        and objects is not None
+        and (data := await context_of(request).image_file(digest, encrypted=False))
+    ):
+        made = await request.app[THUMBNAILS].get(objects, digest, data)
     if made is None:
         raise not_found("object-not-available", "this node does not show that image", got=digest.hex())
     return web.Response(body=made.data, content_type=made.media_type, headers={"Cache-Control": CACHE})

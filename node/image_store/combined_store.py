@@ -6,6 +6,7 @@ comparison.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,11 +15,14 @@ from typing import Final, Self
 from .comparison_thumbnails import References
 from .fetched_cache import FetchedImages
 from .operator_hidden import HiddenImages
+from .recent_files import RecentFiles
 from .s3_files import BucketFiles
 from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
 """Name of the subfolder for images downloaded from peers. It is inside the folder of uploaded images."""
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +34,7 @@ class ImageFolders:
     hidden: HiddenImages = field(default_factory=HiddenImages)
     """The images that the operator has hidden. This node neither serves them nor fetches them from peers."""
     references: References | None = None
+    recent: RecentFiles = field(default_factory=RecentFiles)
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
 
@@ -49,8 +54,10 @@ class ImageFolders:
         """Return an image, or its first `size` bytes. Return None if it is missing or hidden."""
         if digest in self.hidden:
             return None
-        data = self.uploaded.get(digest, size=size)
-        return self.fetched.get(digest, size=size) if data is None else data
+        for place in (self.uploaded, self.fetched, self.recent):
+            if (data := place.get(digest, size=size)) is not None:
+                return data
+        return None
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self.uploaded or digest in self.fetched
@@ -68,7 +75,17 @@ class ImageFolders:
     def digests(self) -> set[bytes]:
         """Return the file hashes of all images that this node has, including those with only a thumbnail."""
         references = () if self.references is None else self.references.digests()
-        return {*self.uploaded.digests(), *self.fetched.digests(), *references}
+        others = (*references, *self.uploaded.damaged.digests.copy(), *self.recent.digests())
+        return {*self.uploaded.digests(), *self.fetched.digests(), *others}
+
+    def repair(self, digest: bytes, data: bytes) -> bool:
+        """Keep a verified file as an upload if it replaces a damaged one, and return whether it does."""
+        if digest not in self.uploaded.damaged.digests:
+            return False
+        self.uploaded.write(digest, data)
+        self.fetched.remove((digest,))
+        _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
+        return True
 
     def erase(self, digests: Collection[bytes]) -> int:
         """Delete the image files with these hashes, their thumbnails, and any other data derived from them.
@@ -77,6 +94,7 @@ class ImageFolders:
         """
         deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
         deleted += 0 if self.references is None else self.references.remove(digests)
+        self.recent.remove(digests)
         for forget in tuple(self.on_erased):
             forget(digests)
         return deleted

@@ -16,6 +16,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
+from ..wire.limits import MAX_FILE_BYTES
 from .hashed_files import HashedFiles
 
 FREE_DISK_BYTES: Final = 2**30
@@ -33,7 +34,7 @@ class FetchedImages:
 
     def __init__(self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES) -> None:
         """Cache image files in the folder `root`, using at most `quota_bytes`. A quota of 0 disables the cache."""
-        self._files = HashedFiles(root)
+        self._files = HashedFiles(root, on_damaged=lambda digest: self.remove((digest,)))
         self._quota_bytes = quota_bytes
         self._free_disk_bytes = free_disk_bytes
         self._lock = Lock()
@@ -113,6 +114,12 @@ class FetchedImages:
             allowed = self._allowed()
             return allowed > 0 and (self.size_bytes < allowed or time_s > self._oldest_s)
 
+    def is_full(self) -> bool:
+        """Return whether the cache has no more room than an eviction leaves, so that it may lack older files."""
+        with self._lock:
+            allowed = self._allowed()
+            return allowed - self.size_bytes < allowed * SPARE_SHARE + MAX_FILE_BYTES
+
     def _allowed(self) -> int:
         """Return the size that the cache may have now, given its quota and the free disk space."""
         try:
@@ -138,7 +145,7 @@ class FetchedImages:
             return True
         if time_s is not None and (needed > allowed or time_s <= self._oldest_s):
             return False
-        self._drop_oldest(max(allowed - needed - int(self._quota_bytes * SPARE_SHARE), 0), time_s)
+        self._drop_oldest(max(allowed - needed - int(max(allowed, 0) * SPARE_SHARE), 0), time_s)
         return self.size_bytes + needed <= allowed
 
     def _drop_oldest(self, left_bytes: int, time_s: int | None) -> None:

@@ -12,6 +12,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from heapq import nlargest
 from typing import Final
 
 from ...consensus.base.errors import ConsensusError
@@ -27,11 +28,13 @@ from ..mempool import Drop
 from ..store.errors import StoreError
 from ..sync.actions import Action, PeerId
 from ..sync.image_fetch import FileDelivery, FileFetch, WantedFiles
-from ..sync.image_fetch_schedule import ImageFetchSchedule
+from ..sync.image_fetch_schedule import PENDING_RETRIES_MAX, ImageFetchSchedule
 from ..sync.request_timeouts import ReplyClock
 from ..wire.messages import Files, HeldFiles
 from .combined_store import ImageFolders
 from .find_missing_images import MissingImages
+from .on_demand import SINGLE_MAX as SINGLE_MAX  # noqa: PLC0414 - released under this module
+from .on_demand import FetchBusy, OnDemandFetcher
 
 SEARCHES_MAX: Final = 4
 """Maximum number of groups of missing images that are requested from peers at the same time.
@@ -44,9 +47,6 @@ TICK_SECONDS: Final = 0.5
 
 FIT_SECONDS: Final = 60.0
 """Interval between checks of the cache's disk use. Fetching also pauses this long after an error."""
-
-SINGLE_MAX: Final = 64
-"""Maximum number of images that are fetched at the same time on demand, because a caller is waiting for them."""
 
 _log = logging.getLogger(__name__)
 
@@ -75,6 +75,12 @@ class ImageFetcher:
         self._fetch = FileFetch(clocks)
         self._agenda = ImageFetchSchedule()
         self._missing = MissingImages(runner.chain, folders)
+        self.on_demand = OnDemandFetcher(
+            folders=folders,
+            missing=self._missing,
+            has_peers=lambda: self._fetch.has_peers,
+            ask_peers=self._ask_peers,
+        )
         self._wake = asyncio.Event()
         self._paused_until = self._fit_at = 0.0
         self._is_scanned = False
@@ -83,7 +89,7 @@ class ImageFetcher:
         """Whether a new block has arrived whose images have not been requested yet. They go before older images."""
         self._keeping: set[asyncio.Task[None]] = set()
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
-        """The images that callers of `fetch` are waiting for: file hash -> future that receives the file or None."""
+        """The images that are being fetched on demand: file hash -> future that receives the file or None."""
         self._withdrawn: list[Retract] = []
         self._disconnected: list[Block] = []
         """The blocks that a reorganisation removed from the chain, and whose cached images have yet to be deleted."""
@@ -92,9 +98,8 @@ class ImageFetcher:
     # Events.
 
     def on_connected(self, peer: PeerId) -> None:
-        """Use a new peer as a source of images, if fetching is enabled."""
-        if not self._folders.fetched.is_wanted:
-            return
+        """Use a new peer as a source of images."""
+        self.on_demand.connected_at = time.monotonic()
         self._fetch.on_connected(peer)
         self._agenda.on_peer(time.monotonic())
         self._wake.set()
@@ -132,22 +137,27 @@ class ImageFetcher:
     async def fetch(self, digest: bytes) -> bytes | None:
         """Return a registered image from local storage or else from a peer, or None if it is unavailable."""
         data = await asyncio.to_thread(self._folders.get, digest)
-        if data is not None or not self._fetch.has_peers or time.monotonic() < self._paused_until:
-            return data
-        waiting = self._awaited.get(digest)
-        if waiting is None:
-            if len(self._awaited) >= SINGLE_MAX:
-                return None
-            waiting = self._awaited[digest] = asyncio.get_running_loop().create_future()
-            wanted = None
-            try:
-                wanted = await asyncio.to_thread(self._missing.one, digest)
-            finally:
-                if wanted is None:
-                    self._answer(digest, None)
-                else:
-                    self._want(wanted)
-        return await asyncio.shield(waiting)
+        if data is None:
+            with contextlib.suppress(FetchBusy):
+                return await self.on_demand.fetch(digest)
+        return data
+
+    def on_lacking(self, files_by_height: Mapping[int, int]) -> None:
+        """Search again later for the files that these blocks lack."""
+        for height in nlargest(PENDING_RETRIES_MAX, files_by_height):
+            self._agenda.on_lacking(height, left=files_by_height[height], now=time.monotonic())
+
+    async def _ask_peers(self, wanted: WantedFiles) -> bytes | None:
+        """Ask one peer after another for a single file, and return it once it is stored."""
+        digest = wanted.missing[0]
+        waiting = self._awaited[digest] = asyncio.get_running_loop().create_future()
+        try:
+            self._want(wanted)
+            self._wake.set()
+            return await waiting
+        finally:
+            self._awaited.pop(digest, None)
+            self._fetch.cancel(wanted)
 
     def _answer(self, digest: bytes, data: bytes | None) -> None:
         waiting = self._awaited.pop(digest, None)
@@ -167,10 +177,13 @@ class ImageFetcher:
                         await self._wake.wait()
                 self._wake.clear()
         finally:
-            for digest in list(self._awaited):
-                self._answer(digest, None)
+            await self.on_demand.close()
             if self._keeping:
                 await asyncio.wait(self._keeping)
+
+    @property
+    def _fills_cache(self) -> bool:
+        return self._fetch.has_peers and self._folders.fetched.is_wanted
 
     def _schedule_all_blocks(self) -> None:
         chain = self._runner.chain
@@ -183,7 +196,7 @@ class ImageFetcher:
             return self._paused_until - now
         if self._fetch.searches:
             return TICK_SECONDS
-        due = self._agenda.seconds_until_next(now) if self._fetch.has_peers else None
+        due = self._agenda.seconds_until_next(now) if self._fills_cache else None
         if due is None:
             return FIT_SECONDS
         return max(due, TICK_SECONDS) if self._is_behind() else due
@@ -228,8 +241,8 @@ class ImageFetcher:
         self._perform(self._fetch.on_tick(time.monotonic()))
         self._note_finished()
         self._has_news |= self._agenda.take_news(time.monotonic())
-        while self._fetch.has_peers and not self._is_behind():
-            if self._fetch.searches >= SEARCHES_MAX and not self._has_news:
+        while self._fills_cache and not self._is_behind():
+            if self._fetch.searches - len(self._awaited) >= SEARCHES_MAX and not self._has_news:
                 return
             found = await self._next()
             if found is None:
@@ -247,6 +260,8 @@ class ImageFetcher:
             if not item.wanted.is_single:
                 now = time.monotonic()
                 self._agenda.on_searched(item.wanted.height, got=item.got, left=item.left, now=now)
+                if not item.got:
+                    self.on_demand.note_unavailable(item.wanted.missing.values())
             elif item.left:
                 self._answer(item.wanted.missing[0], None)
 
@@ -292,6 +307,7 @@ class ImageFetcher:
             self._pause(error)
         finally:
             self._perform(self._fetch.on_kept(peer, time.monotonic()))
+            self._note_finished()
             self._wake.set()
 
     async def _keep(self, delivery: FileDelivery) -> None:
@@ -302,13 +318,23 @@ class ImageFetcher:
         for digest in delivery.files:
             if digest not in images:
                 self._missing.refuse(digest)
-            self._answer(digest, wanted_still.get(digest))
-        wanted = delivery.wanted
-        if (
-            not await asyncio.to_thread(self._folders.fetched.keep, wanted_still, wanted.time_s)
-            and not wanted.is_single
-        ):
-            self._forget(wanted)
+            self.on_demand.unavailable.pop(digest, None)
+        try:
+            fits = await asyncio.to_thread(self._store, wanted_still, delivery.wanted)
+        finally:  # a caller gets its file even if the disk fails
+            for digest in delivery.files:
+                self._answer(digest, wanted_still.get(digest))
+        if not fits and not delivery.wanted.is_single:
+            self._forget(delivery.wanted)
+
+    def _store(self, images: Mapping[bytes, bytes], wanted: WantedFiles) -> bool:
+        """Replace damaged uploads, and cache the other files. Return whether those fitted."""
+        others = {digest: data for digest, data in images.items() if not self._folders.repair(digest, data)}
+        fits = self._folders.fetched.keep(others, wanted.time_s)
+        if not fits and wanted.is_single:
+            for digest, data in others.items():
+                self._folders.recent.add(digest, data)
+        return fits
 
 
 def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:

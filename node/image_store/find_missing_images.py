@@ -1,12 +1,12 @@
 """Determines which registered images this node lacks and may fetch.
 
 It also removes cached images that were withdrawn or whose blocks left the chain. Calls read the store and the
-image folders, so make them in an executor, one at a time.
+image folders, so make them in an executor.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from ...consensus.block import Block
@@ -25,6 +25,9 @@ from .combined_store import ImageFolders
 
 BLOCKS_PER_SEARCH: Final = 256
 """Maximum number of blocks that one search for missing images examines."""
+
+FILES_PER_COUNT: Final = 512
+"""Number of files that one step of counting the missing files examines."""
 
 BATCH_BYTES_MIN: Final = 256
 """A block body smaller than this cannot register any image, so the search for missing images skips it."""
@@ -100,19 +103,19 @@ class MissingImages:
         Returns None if the image is not registered, was hidden by this node's operator, or may not be
         distributed.
         """
-        if digest in self._folders.hidden:
-            return None
-        with self._chain.snapshot() as chain:
-            places = chain.claims_of_file(digest, limit=1)
-        images = self._images(places[0].height) if places else None
         allowed = self.allowed((digest,))
-        if images is None or digest not in images.files or not allowed:
+        if not allowed or digest in self._refused or digest in self._folders.hidden:
+            return None
+        with self._chain.snapshot() as chain:  # only the header is read, because the body may be pruned
+            places = chain.claims_of_file(digest, limit=1)
+            sealed = chain.sealed_header(chain.block_hash(places[0].height) or b"") if places else None
+        if sealed is None:
             return None
         return WantedFiles(
-            block_hash=images.block_hash,
+            block_hash=sealed.hash,
             start=0,
-            height=images.height,
-            time_s=images.time_s,
+            height=sealed.header.height,
+            time_s=sealed.header.time_ms // 1_000,
             missing={0: digest},
             private=_private(allowed, (digest,)),
             is_single=True,
@@ -127,9 +130,46 @@ class MissingImages:
             states = ((digest, self._states.state(chain, digest)) for digest in digests)
             return {digest: state for digest, state in states if state is not None and not state.is_withheld}
 
-    def _images(self, height: int) -> BlockImages | None:
-        with self._chain.store.read() as reader:
-            return images_at(ChainReader(reader), StateView(reader), height)
+    def lacking(self) -> Iterator[tuple[int, list[bytes]]]:
+        """Yield the published files that this node lacks, each once, with the height of their block.
+
+        Each step is short and may yield no file, so that the caller can pause. Files of pruned blocks are
+        left out, and so are those that the operator has hidden.
+        """
+        tip = self._chain.tree.tip.height
+        for lowest in range(max(self._chain.pruned_below, 1), tip + 1, BLOCKS_PER_SEARCH):
+            yield lowest, []
+            for height in self._with_bodies(lowest, lowest + BLOCKS_PER_SEARCH - 1):
+                files = self._published_at(height)
+                for start in range(0, len(files) + 1, FILES_PER_COUNT):
+                    yield height, self._lacking_among(files[start : start + FILES_PER_COUNT], height)
+
+    def _published_at(self, height: int) -> list[bytes]:
+        files: dict[bytes, None] = {}
+        with self._chain.snapshot() as chain:
+            for place, _, records in chain.batches_at(height) if chain.block_hash(height) else ():
+                if records is not None and self._is_published(chain, place):
+                    files.update(dict.fromkeys(records.file_hashes()))
+        return list(files)
+
+    def _is_published(self, chain: ChainReader, place: Place) -> bool:
+        return self._states.publication_at(chain, place) is Publication.PUBLISHED
+
+    def _lacking_among(self, files: list[bytes], height: int) -> list[bytes]:
+        """Return the published `files` that this node lacks, except those that a block below `height` has too."""
+        known = {*self._folders.hidden.all(), *self._folders.among(files)}
+        with self._chain.snapshot() as chain:
+            return [
+                digest
+                for digest in files
+                if digest not in known
+                and self._states.state(chain, digest) is FileState.PUBLISHED
+                and not any(
+                    self._chain.pruned_below <= claim.height < height
+                    and self._is_published(chain, claim.place)
+                    for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
+                )
+            ]
 
     def _missing(self, images: BlockImages) -> tuple[WantedFiles, ...]:
         self._drop_withdrawn(images.withdrawn)
@@ -199,6 +239,7 @@ class MissingImages:
         known = {name for statement in waiting for name in batch_files(statement)}
         with self._chain.snapshot() as chain:
             for block in disconnected:
+                self._folders.recent.remove(block_files(block.body))
                 held = self._folders.fetched.among(block_files(block.body))
                 gone = [
                     name for name in held if name not in known and not chain.claims_of_file(name, limit=1)

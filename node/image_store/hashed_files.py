@@ -8,9 +8,11 @@ an executor.
 
 from __future__ import annotations
 
+import errno
+import logging
 import math
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -33,13 +35,19 @@ Listing large folders is slow. This number is above what a peer can ask for in o
 cause a listing.
 """
 
+_log = logging.getLogger(__name__)
+
 
 class HashedFiles:
     """A folder of files named by their SHA-256. It keeps no state in memory."""
 
-    def __init__(self, root: Path) -> None:
-        """Store files in the folder `root`, which is created when the first file is written."""
+    def __init__(self, root: Path, *, on_damaged: Callable[[bytes], object] | None = None) -> None:
+        """Store files in the folder `root`, which is created when the first file is written.
+
+        `on_damaged` must take a damaged file out of the folder. By default the file is deleted.
+        """
         self.root = root
+        self._on_damaged = on_damaged or (lambda digest: os.unlink(self.path(digest)))
 
     def path(self, digest: bytes) -> str:
         """Return the path for the file with this hash, whether or not it exists."""
@@ -49,18 +57,15 @@ class HashedFiles:
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return a file, or its first `size` bytes. Return None if it is missing.
 
-        A full read checks the hash and deletes a damaged file so that it can be fetched again. Peers would
-        ban this node for sending it.
+        A full read checks the hash. A damaged file is logged and taken out, so that it can be fetched again.
+        Peers would ban this node for sending it.
         """
-        path = self.path(digest)
         try:
-            with open(path, "rb", buffering=0) as file:
-                data = file.read(size)
+            data = read_checked(self.path(digest), digest, size=size)
+            if data is None:
+                _log.warning("the image file %s is damaged, and is no longer served", self.path(digest))
+                self._on_damaged(digest)
         except FileNotFoundError:
-            return None
-        if size < 0 and sha256(data) != digest:
-            with suppress(FileNotFoundError):
-                os.unlink(path)
             return None
         return data
 
@@ -124,3 +129,15 @@ class HashedFiles:
         except FileNotFoundError:  # the first image of its sub-folder
             Path(path).parent.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
             write()
+
+
+def read_checked(path: str | Path, digest: bytes, *, size: int = -1) -> bytes | None:
+    """Read a file, or its first `size` bytes. Return None if the disk fails to, or a whole file has another hash."""
+    try:
+        with open(path, "rb", buffering=0) as file:
+            data = file.read(size)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return None
+    return data if size >= 0 or sha256(data) == digest else None

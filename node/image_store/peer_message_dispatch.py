@@ -1,7 +1,7 @@
 """Passes peers' messages about image files to the code that serves or fetches them, and runs the background tasks.
 
-Those tasks fetch missing images and delete erased ones. A node that does not fetch images still answers
-requests.
+Those tasks count and fetch missing images, repair damaged ones and delete erased ones. A node that does not
+fetch images still answers requests.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from .combined_store import ImageFolders
 from .erasing import Eraser
 from .fetching import ImageFetcher
 from .serving import ImageServer
+from .upkeep import ImageUpkeep
 
 FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files
 """The wire messages that concern image files."""
@@ -43,17 +44,20 @@ class ImageExchange:
         self.server = ImageServer(folders, runner.chain.block)
         self.fetcher: ImageFetcher | None = None
         self._eraser: Eraser | None = None
+        self.upkeep: ImageUpkeep | None = None
         if folders is not None:
             self._eraser = Eraser(runner, folders)
             self.fetcher = ImageFetcher(
                 runner=runner, folders=folders, clocks=clocks, is_behind=is_behind, perform=perform
             )
+            self.upkeep = ImageUpkeep(runner, folders, self.fetcher)
 
     async def run(self) -> None:
         """Fetch missing images and delete erased ones until cancelled. Return at once if the node stores no images."""
-        if self.fetcher is not None and self._eraser is not None:
+        if self.fetcher is not None and self._eraser is not None and self.upkeep is not None:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._eraser.run(), name="erase-images")
+                group.create_task(self.upkeep.run(), name="image upkeep")
                 await self.fetcher.run()
 
     def on_connected(self, peer: PeerId, *, version: int) -> None:
@@ -76,7 +80,10 @@ class ImageExchange:
             case GetHeldFiles():
                 return [Send(peer, await self.server.held_files(message))]
             case GetFiles():
-                return [Send(peer, await self.server.files(peer, message))]
+                answer = await self.server.files(peer, message)
+                if self.fetcher is not None and len(message.files) == 1 and not answer.files:
+                    self.fetcher.on_demand.relay(message.files[0])
+                return [Send(peer, answer)]
             case HeldFiles():
                 return () if self.fetcher is None else self.fetcher.on_held_files(peer, message)
             case Files():

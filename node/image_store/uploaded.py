@@ -14,8 +14,10 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
+from .damaged_uploads import DamagedUploads
 from .hashed_files import FOLDER_MODE, HashedFiles
 from .s3_files import FILES_PER_STEP, BucketFiles
+from .s3_index import ObjectState
 
 
 class UploadedFiles(HashedFiles):
@@ -25,7 +27,8 @@ class UploadedFiles(HashedFiles):
         """Keep uploads in the folder `root`, or in the S3 bucket `remote` if one is given. Call `open` before use."""
         super().__init__(root)
         self.remote = remote
-        self._local = HashedFiles(root)
+        self.damaged = DamagedUploads(root)
+        self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
         self._local_count = 0
         self._local_bytes = 0
@@ -34,6 +37,7 @@ class UploadedFiles(HashedFiles):
         """Create the folder, delete partly written files and count the complete ones. S3 need not be reachable."""
         self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
         with self._lock:
+            self.damaged.load()
             self._local_count = self._local_bytes = 0
             for _, state in self._local.files():
                 self._local_count += 1
@@ -60,7 +64,25 @@ class UploadedFiles(HashedFiles):
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return a file, or its first `size` bytes, or None if it is missing. Raises StorageUnavailable."""
         data = self._local.get(digest, size=size)
-        return self.remote.get(digest, size=size) if data is None and self.remote is not None else data
+        if data is not None or self.remote is None:
+            return data
+        was_stored = digest in self.remote
+        data = self.remote.get(digest, size=size)
+        if data is None and was_stored and self.remote.index.state(digest) is not ObjectState.DELETING:
+            self.damaged.add(digest, None)
+        return data
+
+    def check(self, digest: bytes) -> None:
+        """Set a local file aside if it is damaged."""
+        self._local.get(digest)
+
+    def _set_aside(self, digest: bytes) -> None:
+        path = Path(self.path(digest))
+        with self._lock:
+            size = path.stat().st_size
+            self.damaged.add(digest, path)
+            self._local_count -= 1
+            self._local_bytes -= size
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._local or (self.remote is not None and digest in self.remote)
@@ -87,12 +109,12 @@ class UploadedFiles(HashedFiles):
         """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable."""
         if self.remote is not None:
             self.remote.write(digest, data)
-            return
         with self._lock:
-            if digest not in self._local:
+            if self.remote is None and digest not in self._local:
                 self._local.write(digest, data, time_s=time_s)
                 self._local_count += 1
                 self._local_bytes += len(data)
+            self.damaged.discard(digest)
 
     def remove(self, digests: Iterable[bytes]) -> int:
         """Delete the files with the hashes `digests`, and return how many of them existed.
@@ -102,6 +124,8 @@ class UploadedFiles(HashedFiles):
         """
         digests = list(digests)
         removed = sum(map(self._remove_local, digests))
+        for digest in digests:
+            self.damaged.discard(digest)
         return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
 
     def maintain(self) -> bool:

@@ -3,12 +3,41 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, Final
 
-from .doctor_checks import DoctorFinding, warning
+from .doctor_checks import DoctorFinding, good, warning
+
+RESTORE_ADVICE: Final = "restore a backup or have their author submit them again"
 
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
     if stale := status.get("stale_tip"):
         yield warning("chain", stale["reason"], stale["cure"])
+    if missing := status.get("missing_files"):
+        yield _published_files(missing)
+        if missing["damaged"]:
+            found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
+            yield warning(
+                "damaged files",
+                found,
+                f"check the disk, and {RESTORE_ADVICE}; delete a file there to give it up",
+            )
+
+
+def _published_files(missing: Mapping[str, Any]) -> DoctorFinding:
+    name, found = "published files", f"this node lacks {missing['count']:,} of the published files"
+    if not missing["count"]:
+        return good(name, "none is missing")
+    if missing["unavailable"]:
+        return warning(
+            name,
+            f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
+            f"add a peer that has them, {RESTORE_ADVICE}; files over 4 MiB are not passed on",
+        )
+    if missing["cache"] == "off":
+        return good(name, f"{found}, because fetched_images_mib is 0")
+    if missing["cache"] == "full":
+        cure = "it fetches them on demand; to keep them all, raise fetched_images_mib or free disk space"
+        return warning(name, f"{found}, and its cache is full", cure)
+    return warning(name, found, "it fetches them from its peers; if the number does not fall, add a peer")

@@ -32,6 +32,7 @@ from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
 from .verify_chain import check_bodies, check_headers
+from .verify_images import check_images
 from .verify_index import check_indexes
 from .verify_report import Check, Level, VerifyContext, VerifyReport
 from .verify_state import check_state, replay_state
@@ -67,12 +68,15 @@ _CHECKS: Final = (
 
 
 def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) -> VerifyReport:
-    """Check the store of a data directory. If the directory is a backup, first check that it is whole.
+    """Check the store and the image files of a data directory. If it is a backup, first check that it is whole.
 
-    Raises BackupDamage, and the errors of `verify_store`.
+    Raises BackupDamage, ImageDamage, and the errors of `verify_store`.
     """
     if not is_backup(layout):
-        return verify_store(layout.store, level, progress)
+        report = verify_store(layout.store, level, progress)
+        with exclusive_access(layout.store):
+            check_images(layout, report, progress)
+        return report
     compares_hashes = level >= Level.FILE
     found = inspect_backup(layout.root, hashes=compares_hashes, progress=progress)
     found.require_whole()

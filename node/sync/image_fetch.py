@@ -274,6 +274,10 @@ class FileFetch:
                 del self._searches[place]
         self._ended = {height: sums for height, sums in self._ended.items() if height not in heights}
 
+    def cancel(self, wanted: WantedFiles) -> None:
+        """Give up the search for a single file. A reply that is under way is still checked."""
+        self._searches.pop(wanted.place, None)
+
     def on_held_files(self, peer: PeerId, message: HeldFiles, now: float) -> list[Action]:
         """Handle a peer's answer about which of the wanted image files it has, and return any new requests for files."""
         search = self._searches.get((message.block_hash, message.start))

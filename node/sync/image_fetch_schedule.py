@@ -24,9 +24,10 @@ That limits the load, since each retry makes this node and its peers look on dis
 """
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
-"""The node gives up fetching a block's images after this many attempts in a row have yielded no file.
+"""The node stops retrying a block's images after this many attempts in a row have yielded no file.
 
-Together the attempts span about two hours, which is enough for any upload.
+Together the attempts span about two hours, which is enough for any upload. After that, only
+`on_lacking` plans further attempts.
 """
 MERGE_WINDOW_SECONDS: Final = 1.0
 """If the images of two new blocks are due to be fetched within this many seconds, they are fetched together."""
@@ -113,6 +114,11 @@ class ImageFetchSchedule:
             return
         pause = max(FIRST_PAUSE_SECONDS * 2**tries, SECONDS_PER_FILE * left)
         self._schedule_retry(height, pause, tries=tries, left=left, now=now)
+
+    def on_lacking(self, height: int, *, left: int, now: float) -> None:
+        """Plan one more search for a block that still lacks `left` files, or has lost them, unless one is planned."""
+        if height not in self._retries:
+            self._schedule_retry(height, PAUSE_SECONDS_MAX, tries=TRIES_MAX, left=left, now=now)
 
     def leaves_time(self, height: int, *, missing: int, age: float, now: float) -> bool:
         """Postpone fetching a block's images if its producer may still be uploading them.

@@ -9,7 +9,8 @@ from __future__ import annotations
 import logging
 import shutil
 import threading
-from collections.abc import Collection, Sequence
+import time
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -38,6 +39,8 @@ from .limits import (
 
 PARALLEL_CHECK_BYTES: Final = 2**14
 """Files of at least this mean size are checked in several threads. For smaller ones, threads contend for the GIL."""
+CHECK_SECONDS: Final = 2.0
+"""How long the node checks stored files for damage before it tells a client which files it need not upload."""
 
 _log = logging.getLogger(__name__)
 
@@ -95,6 +98,8 @@ class ImageFileStore:
         self._lock = threading.Lock()
         self._writing_bytes = 0
         self._is_warned = self._is_refusing = False
+        self.is_at_peer: Callable[[bytes], bool] = lambda _digest: False
+        """Returns whether a missing published file can probably be fetched on demand."""
         self.promises = 0
         """Counts the times that a client may have been told "this node already has your file".
 
@@ -172,7 +177,12 @@ class ImageFileStore:
         """
         with self._lock:
             self.promises += 1
-        return self.files.among(digests)
+        here, deadline = self.files.among(digests), time.monotonic() + CHECK_SECONDS
+        for digest in here:
+            if time.monotonic() > deadline:
+                break
+            self.files.check(digest)
+        return here - self.files.damaged.digests
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
         """Return the hashes of the files that were uploaded before the Unix time `time_s`.
@@ -200,7 +210,7 @@ class ImageFileStore:
             head = self.get(digest, size=len(MAGIC))
         except StorageUnavailable:  # the page is still useful without the image
             return False
-        return head is not None and not is_encrypted_image(head)
+        return self.is_at_peer(digest) if head is None else not is_encrypted_image(head)
 
     def put(self, digest: bytes, data: bytes) -> bool:
         """Verify and store an uploaded image. Return False if it was already stored.
@@ -222,6 +232,7 @@ class ImageFileStore:
 
     def keep(self, digest: bytes, data: bytes) -> bool:
         """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
+        self.files.check(digest)
         is_new = self._keep(digest, data)
         self._warn()
         return is_new

@@ -15,6 +15,7 @@ from ....consensus.statement import Statement
 from ...chain.active_chain import ChainState
 from ...chain.reorg_watch import ReorgWatch
 from ...clock_health import ClockTrouble
+from ...image_store.upkeep import MissingFiles
 from ...mempool import Mempool, Submission
 from ...peers.operator_commands import PeerAdmin
 from ...settings.value_types import Endpoint
@@ -97,6 +98,8 @@ class RuntimeStatus:
     mining_failure: str | None = None
     """Why the configured mining backend does not work, or None if it does."""
     relay: RelayCounts = field(default_factory=RelayCounts)
+    missing_files: MissingFiles | None = None
+    """The published files that this node lacks, or None until they have been counted."""
     peer_address: Endpoint | None = None
     """The setting `advertise`, or else the address on which the node listens for peers."""
 
@@ -181,7 +184,7 @@ class NodePort(Protocol):
     async def fetch_image(self, file_hash: bytes) -> bytes | None:
         """Return a public image from local storage, or fetch it from a peer and store it. None if no peer has it.
 
-        Each unresponsive peer can delay the result by up to half a minute.
+        The result is also None if the peers are slow, or too many files are being fetched.
         """
         ...
 

@@ -200,12 +200,8 @@ class NodeRegistry:
         )
 
     async def has_manifest_of(self, candidate: Candidate) -> bool:
-        objects, digest = self.context.objects, candidate.file_hash
-        if objects is None:
-            return False
-        return await self.context.uploads.work(
-            lambda: self.image.has_manifest_of(objects.get(digest), digest)
-        )
+        data = await self.context.file_to_compare(candidate.file_hash)
+        return await self.context.uploads.work(lambda: self.image.has_manifest_of(data, candidate.file_hash))
 
     async def _judge(self, subject: Subject) -> Judgement:
         asked = search_of(self.context.node)

@@ -95,6 +95,14 @@ class _NodeCollector:
         yield from equivocation_families(status["equivocations"])
         yield from peer_families(self._node.peer_control)
         yield from _stored_images(self._objects)
+        yield from _missing_files(status["missing_files"])
+
+
+def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
+    if missing is not None:
+        yield gauge("objects_missing", "Published files that this node lacks", missing["count"])
+        yield gauge("objects_unavailable", "Missing files that no peer had either", missing["unavailable"])
+        yield gauge("objects_damaged", "Damaged uploads that wait for a good copy", missing["damaged"])
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:

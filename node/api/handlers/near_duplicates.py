@@ -48,9 +48,9 @@ async def compare_registered(
     If this node cannot use the registered file itself, it uses the small copy that the image's author may
     have uploaded for this purpose. Returns None if it has neither.
     """
+    data = await context.file_to_compare(file_hash)
 
     def work() -> Comparison | None:
-        data = None if context.objects is None else context.objects.get(file_hash)
         comparison = compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
         if comparison is None and context.references is not None:
             return context.references.compare(pixels, file_hash)

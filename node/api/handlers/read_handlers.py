@@ -318,16 +318,14 @@ async def get_trail(request: web.Request) -> web.Response:
 
 
 async def get_object(request: web.Request) -> web.Response:
-    """Handle `GET /v1/objects/{hash}`: return a stored image file, or 404 `object-not-available`."""
+    """Handle `GET /v1/objects/{hash}`: return an image file of this node or a peer, or 404 `object-not-available`."""
     digest = path_hash(request, "hash")
-    context = context_of(request)
-    objects = context.objects
-    data = None if objects is None else await context.reader.transfer(lambda: objects.get(digest))
+    data = await context_of(request).image_file(digest)
     if data is None:
         raise ApiProblem(
             404,
             "object-not-available",
-            f"this node does not store the image {digest.hex()}; that says nothing about its registration",
+            f"this node does not store the image {digest.hex()}, and cannot fetch it; that says nothing about its registration",
             got=digest.hex(),
         )
     return web.Response(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
@@ -16,6 +16,7 @@ from ....consensus.payloads import ImageBatch
 from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from ...image_store.combined_store import ImageFolders
 from ...image_store.comparison_thumbnails import References
+from ...image_store.on_demand import FetchBusy, OnDemandFetcher
 from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
 from ...proofs.proof_file_builder import ProofFiles
@@ -100,6 +101,8 @@ class ApiConfig:
 
     Through it, the API can serve fetched images as well as uploaded ones.
     """
+    on_demand: OnDemandFetcher | None = None
+    """Fetches from peers the files that are asked for and not stored. If None, only stored files are served."""
     links: Path | None = None
     """Path of the cache file for the checkpoint chain, which the node includes in proof files.
 
@@ -168,6 +171,29 @@ class ApiContext:
         The node compares an image with such a copy to confirm a visual match.
         """
         return None if self.config.images is None else self.config.images.references
+
+    async def image_file(self, digest: bytes, *, encrypted: bool = True) -> bytes | None:
+        """Return an image file from local storage or else from a peer, or None if it is not available.
+
+        With `encrypted` False, peers are not asked for the file of a private batch.
+
+        Raises:
+            ApiProblem: 503 `busy`, if the peers cannot be asked now.
+        """
+        objects, on_demand = self.objects, self.config.on_demand
+        data = None if objects is None else await self.reader.transfer(lambda: objects.get(digest))
+        if data is not None or on_demand is None:
+            return data
+        try:
+            return await on_demand.fetch(digest, encrypted=encrypted)
+        except FetchBusy as error:
+            raise ApiProblem(503, "busy", f"{error}; try again", headers={"Retry-After": "1"}) from error
+
+    async def file_to_compare(self, digest: bytes) -> bytes | None:
+        """Return a published file as `image_file` does, but None if the peers cannot be asked now."""
+        with suppress(ApiProblem):
+            return await self.image_file(digest, encrypted=False)
+        return None
 
     def pooled(self, statement_id: bytes) -> MempoolStatus:
         """Return what the mempool knows about a statement id. Call this on the event loop's thread."""

@@ -55,6 +55,7 @@ def live_status(node: NodePort) -> JsonObject:
         "relay": asdict(status.relay),
         "peers": len(node.peers()),
         "pruned_below": node.chain.pruned_below,
+        "missing_files": None if status.missing_files is None else asdict(status.missing_files),
         "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
         "mining": status.mining,
         "sole_producer": status.sole_producer,

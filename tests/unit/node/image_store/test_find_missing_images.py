@@ -89,7 +89,7 @@ def test_what_was_withdrawn_goes_and_is_not_asked_for(place, is_pruned):
         assert place.missing.withdraw([retract]) == [1]
         assert place.names(1) == []
         assert [name in place.folders for name in files] == left
-        assert (place.missing.one(files[2]) is not None) == (left[2] and not is_pruned)
+        assert (place.missing.one(files[2]) is not None) == left[2]
     assert place.missing.withdraw([Retract(target=bytes(32), record=None, reason="")]) == []
 
 

@@ -1,0 +1,151 @@
+"""Counts the published files that this node lacks, and repairs its damaged uploads, in the background.
+
+The count compares the chain with the folders, so it also notices files that were deleted behind the node's
+back. It is repeated after a change, and rests in proportion to its cost, so on a long chain it lags behind.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from ..chain.chain_writer import ChainRunner
+from ..chain.tip_change_types import ChainUpdate
+from ..index.lazy_block import blocks_in_memory
+from ..mempool import Drop
+from .combined_store import ImageFolders
+from .fetching import ImageFetcher
+from .find_missing_images import MissingImages
+
+POLL_SECONDS: Final = 1.0
+REPEAT_SECONDS: Final = 60.0
+"""Pause after which the work is repeated although nothing seems to have changed."""
+REST_FACTOR: Final = 20
+"""Each step of the count rests this many times as long as it computed, so it takes at most 5% of a core."""
+IDLE_FACTOR: Final = 10
+"""While nothing changes, the next run also waits this many times as long as the last one took."""
+EXAMPLES_MAX: Final = 3
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissingFiles:
+    """The published files that a node lacks."""
+
+    count: int
+    unavailable: int
+    """How many of them are known to be at no peer either."""
+    examples: tuple[str, ...]
+    """The hashes of a few unavailable files."""
+    damaged: int
+    """Number of damaged uploads that wait for a good copy."""
+    cache: str
+    """The state of the cache of fetched files: `off`, `full` or `ok`."""
+
+
+class ImageUpkeep:
+    """Keeps `missing_files` current and repairs damaged uploads. `run` works until it is cancelled."""
+
+    def __init__(self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher) -> None:
+        self._folders, self._fetcher = folders, fetcher
+        self._missing = MissingImages(runner.chain, folders)
+        self._chain_changes = 0
+        self._logged_unavailable = 0
+        self._unavailable_since: dict[bytes, float] = {}
+        self._logged_damaged: set[bytes] = set()
+        self.missing_files: MissingFiles | None = None
+        """The latest count, or None until the first is complete."""
+        runner.moved.subscribe(self._on_update)
+
+    def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
+        empty = sum(not block.body.statements for block in blocks_in_memory(update.connected))
+        self._chain_changes += len(update.disconnected) + len(update.connected) - empty
+
+    async def run(self) -> None:
+        uploaded, fetched, on_demand = self._folders.uploaded, self._folders.fetched, self._fetcher.on_demand
+        async with asyncio.TaskGroup() as tasks:
+            repairs = _repeat(self.repair, lambda: (len(uploaded.damaged.digests), on_demand.connected_at))
+            tasks.create_task(repairs, name="repair uploads")
+            await _repeat(
+                self.count,
+                lambda: (self._chain_changes, uploaded.count, fetched.count, len(on_demand.unavailable)),
+            )
+
+    async def count(self) -> MissingFiles:
+        """Count the missing files. If the cache has room for them, have them searched for again."""
+        steps, by_height, unavailable = self._missing.lacking(), Counter[int](), list[bytes]()
+        while step := await asyncio.to_thread(_timed_step, steps):
+            height, files, seconds = step
+            by_height[height] += len(files)
+            unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
+            await asyncio.sleep(REST_FACTOR * seconds)
+        is_full = await asyncio.to_thread(self._folders.fetched.is_full)
+        if not is_full:
+            self._fetcher.on_lacking(+by_height)
+        self._log_unavailable(unavailable)
+        self.missing_files = MissingFiles(
+            count=by_height.total(),
+            unavailable=len(unavailable),
+            examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
+            damaged=len(self._folders.uploaded.damaged.digests),
+            cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
+        )
+        return self.missing_files
+
+    def _log_unavailable(self, digests: list[bytes]) -> None:
+        """Warn when more files are unavailable for a while. At first they may only be waiting for their upload."""
+        now = time.monotonic()
+        self._unavailable_since = {digest: self._unavailable_since.get(digest, now) for digest in digests}
+        lasting = [
+            digest for digest, since in self._unavailable_since.items() if now - since >= REPEAT_SECONDS
+        ]
+        if len(lasting) > self._logged_unavailable:
+            _log.warning(
+                "neither this node nor its peers have %d of the published files, such as %s",
+                len(lasting),
+                lasting[0].hex(),
+            )
+        self._logged_unavailable = len(lasting)
+
+    async def repair(self) -> None:
+        """Try once to replace each damaged upload with a good copy."""
+        damaged = self._folders.uploaded.damaged
+        await asyncio.to_thread(damaged.forget_deleted)
+        waiting = damaged.digests.copy()
+        for digest in waiting - self._logged_damaged:
+            _log.warning("the damaged upload %s waits in %s for a good copy", digest.hex(), damaged.folder)
+        self._logged_damaged = waiting
+        for digest in waiting:
+            data = await asyncio.to_thread(damaged.read_if_intact, digest) or await self._fetcher.fetch(
+                digest
+            )
+            if data is not None:
+                await asyncio.to_thread(self._folders.repair, digest, data)
+
+
+def _timed_step(steps: Iterator[tuple[int, list[bytes]]]) -> tuple[int, list[bytes], float] | None:
+    """Return the next step's result and its processor time in seconds, or None after the last."""
+    begun = time.thread_time()
+    step = next(steps, None)
+    return None if step is None else (*step, time.thread_time() - begun)
+
+
+async def _repeat(work: Callable[[], Awaitable[object]], state: Callable[[], object]) -> None:
+    """Run `work` whenever `state()` has changed, and from time to time if it has not."""
+    seen, due = None, 0.0
+    while True:
+        begun = time.monotonic()
+        if state() != seen or begun >= due:
+            seen = state()
+            try:
+                await work()
+            except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
+                _log.warning("the image files could not be checked: %r", error)
+            due = begun + REPEAT_SECONDS + IDLE_FACTOR * (time.monotonic() - begun)
+        await asyncio.sleep(POLL_SECONDS)

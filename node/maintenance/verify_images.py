@@ -1,0 +1,67 @@
+"""Checks a stopped node's image files against their hashes, for `facechain db verify`.
+
+Damaged files are taken out as a running node would do it, so that the next start replaces them.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from ...consensus.base.exit_codes import CodedError, ExitCode
+from ...media.files.image_finder import join_names
+from ..image_store.combined_store import FETCHED
+from ..image_store.damaged_uploads import DamagedUploads
+from ..image_store.hashed_files import HashedFiles, read_checked
+from ..settings.data_dir import DataDir
+from .backups.non_store_files import image_store_of
+from .progress import Progress, with_progress
+from .verify_report import Level, VerifyReport
+
+
+class ImageDamage(CodedError):
+    """Image files no longer have the hashes under which they are stored."""
+
+    code = "image-damage"
+    exit_code = ExitCode.FAILED
+
+
+def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> None:
+    """Check all uploaded and fetched files, and add the result to `report`. Raises ImageDamage."""
+    if report.level < Level.BODIES:
+        report.not_checked.append(f"the image files, which level {int(Level.BODIES)} checks")
+        return
+    uploads, cache = HashedFiles(layout.objects), HashedFiles(layout.objects / FETCHED)
+    aside = DamagedUploads(layout.objects)
+    bad_uploads = _find_damaged(uploads, "uploaded images", report, progress)
+    bad_copies = _find_damaged(cache, "fetched images", report, progress)
+    if damaged := [digest.hex() for digest in (*bad_uploads, *bad_copies)]:
+        advice = "they could not be taken out, so check the disk and its permissions"
+        with suppress(OSError):
+            for digest in bad_uploads:
+                aside.add(digest, Path(uploads.path(digest)))
+            for digest in bad_copies:
+                Path(cache.path(digest)).unlink()
+            moved = f"damaged uploads are now in {aside.folder}; " if bad_uploads else ""
+            advice = f"{moved}start the node, which fetches good copies from its peers"
+        raise ImageDamage(
+            f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}; {advice}"
+        )
+    aside.load()
+    if waiting := sorted(digest.hex() for digest in aside.digests if digest not in uploads):
+        report.not_checked.append(f"damaged uploads that wait in {aside.folder}: {join_names(waiting)}")
+    if bucket := image_store_of(layout):
+        report.not_checked.append(f"the uploaded images in {bucket}, which the node checks as it reads them")
+
+
+def _find_damaged(files: HashedFiles, what: str, report: VerifyReport, progress: Progress) -> list[bytes]:
+    digests, damaged, size_bytes = list(files.digests()), [], 0
+    for digest in with_progress(digests, progress, what, len(digests)):
+        data = read_checked(files.path(digest), digest)
+        if data is None:
+            damaged.append(digest)
+        else:
+            size_bytes += len(data)
+    if digests:
+        report.note(Level.BODIES, f"{what}: hash", len(digests), size_bytes)
+    return damaged
