@@ -102,7 +102,6 @@ def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
     if missing is not None:
         yield gauge("objects_missing", "Published files that this node lacks", missing["count"])
         yield gauge("objects_unavailable", "Missing files that no peer had either", missing["unavailable"])
-        yield gauge("objects_damaged", "Damaged uploads that wait for a good copy", missing["damaged"])
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
@@ -110,6 +109,9 @@ def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
         yield gauge("object_bytes", "Bytes of stored images", objects.size_bytes)
         yield gauge("objects", "Stored images", objects.count)
         yield gauge("objects_fetched", "Stored images that were fetched from peers", objects.fetched_count)
+        yield gauge(
+            "objects_damaged", "Damaged uploads that wait for a good copy", len(objects.files.damaged.digests)
+        )
     if uploads := uploads_view(objects):
         for name, about in UPLOAD_GAUGES:
             yield gauge(f"uploads_{name}", about, uploads[name])
