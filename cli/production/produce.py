@@ -28,12 +28,14 @@ from ..common.options import (
 from ..common.output import emit, facts, say
 from ..common.progress import bars, progress_bar
 from ..common.ray_options import EngineOptions, engine_options
+from ..common.stop_signals import until_stopped
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
 from ..help_pages import USUAL
 from ..output_formatting.submission import receipt_lines
 from .image_source import SourceOptions
+from .producer_node import Schedule, open_delivery, run_rounds, schedule_options
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -144,6 +146,7 @@ class _ProducerOptions:
     cls=WatermarkCommand,
     sections={
         USUAL: ["--generator", "--count", "--out", "--key", "--wait", "--submit", "--seed", "--device"],
+        "Keep running": ["--every", "--batches", "--keep"],
         "Generator": [
             "--per-person",
             "--with",
@@ -184,6 +187,7 @@ class _ProducerOptions:
     },
     epilog=examples(
         "facechain produce --generator portraits --count 1000 --out batch/ --key alice --wait 1",
+        "facechain produce --generator portraits --every 10m --out batches/ --key alice",
         "facechain produce --generator run/ --reference faces.zip --out batch/ --no-submit",
         "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
@@ -201,7 +205,12 @@ class _ProducerOptions:
     help="Generator index at which to start. To add new people to a batch, give its --seed and the 'next first' that "
     "it printed.",
 )
-@path_option("--out", required=True, help="Batch folder to write.")
+@path_option(
+    "--out",
+    required=True,
+    help="Batch folder to write. With --every or --batches, the folder for all of them.",
+)
+@schedule_options
 @generator_choice_options
 @path_option(
     "--images",
@@ -314,6 +323,7 @@ def produce(
     *,
     making: _ProducerOptions,
     out: Path,
+    schedule: Schedule,
     submit: bool,
     key: str | None,
     target: SubmissionTarget,
@@ -324,9 +334,26 @@ def produce(
 
     The faces come from a generator, or with --images from another program. The batch is first written to a
     folder. If the command is stopped, or the node is down, give the same command again to continue.
+
+    With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
+    waits while the node is down or a disk or quota is full.
     """
     asked, receipt = making.asked, None
     _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
+    given = {
+        "--seed": asked.seed is not None,
+        "--first": asked.first > 0,
+        "--images": bool(making.origin.images),
+    }
+    schedule.check(submit=submit, of_one_batch=given)
+    if schedule.repeats:
+        deliver = None
+        if submit and key:
+            deliver = open_delivery(target, key, wait=wait, private=asked.private, encrypt=asked.encrypt)
+        with until_stopped(), _open_producer(making, target.data_dir, key) as producer:
+            _warn(producer)
+            run_rounds(producer, out, schedule, deliver, as_json=as_json)
+        return
     with _open_producer(making, target.data_dir, key) as producer, bars() as report:
         warnings = _warn(producer)
         with producer.batch(out, report) as batch:

@@ -137,7 +137,7 @@ class ImageStore:
             with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="delete") as pool:
                 list(pool.map(remove_one, waiting))
         except Exception as error:  # see `check`
-            raise ImageStoreError(f"cannot delete from the image store {self.url}: {error}") from error
+            raise ImageStoreError(f"cannot delete images in the image store {self.url}: {error}") from error
 
     def _size(self, path: str) -> int | None:
         try:

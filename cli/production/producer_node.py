@@ -1,0 +1,166 @@
+"""The options and the log of `facechain produce --every`, which keeps making and registering batches."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from ..common.durations import duration_seconds
+from ..common.options import add_options, bundle_options
+from ..common.output import emit, say
+from ..common.submit_image_batch import SubmissionTarget, open_author
+from ..errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError, describe
+
+if TYPE_CHECKING:
+    from ...gan.batch.producer import BatchProducer
+    from ...gan.batch.rounds import Round
+    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+
+EVERY_DAYS_MAX: Final = 366
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Schedule:
+    """How often batches are made, how many, and how many of them are kept."""
+
+    every: str | None
+    batches: int | None
+    keep: int | None
+
+    @property
+    def repeats(self) -> bool:
+        return self.every is not None or self.batches is not None
+
+    @property
+    def every_seconds(self) -> int:
+        return 0 if self.every is None else duration_seconds(self.every, "--every")
+
+    def check(self, *, submit: bool, of_one_batch: dict[str, bool]) -> None:
+        """Refuse what does not fit the schedule. `of_one_batch` says which options that fix the images are given."""
+        if self.every_seconds > EVERY_DAYS_MAX * 86_400:
+            raise UsageError(f"--every can be at most {EVERY_DAYS_MAX}d")
+        if self.keep is not None and not (self.repeats and submit):
+            raise UsageError(
+                "--keep deletes the delivered batches of a producer that keeps running",
+                advice="use it with --every or --batches, and without --no-submit",
+            )
+        if self.repeats and not submit and self.batches is None:
+            raise UsageError("--every with --no-submit would fill the disk", advice="add --batches N")
+        for option, is_given in of_one_batch.items():
+            if self.repeats and is_given:
+                raise UsageError(
+                    f"{option} describes one batch, but each round makes new people from a random seed",
+                    advice="leave it out, or leave out --every and --batches",
+                )
+
+
+def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add the options of a producer that keeps running, passed to the command as `schedule: Schedule`."""
+    return add_options(
+        bundle_options("schedule", Schedule)(command),
+        click.option(
+            "--every",
+            metavar="DURATION",
+            help="Keep running, and start a batch of new people this often, such as 30s, 10m, 6h or 1d. Each gets a "
+            "folder in --out.",
+        ),
+        click.option(
+            "--batches",
+            type=click.IntRange(1),
+            metavar="N",
+            help="Stop when N batches were made in --out, counting earlier runs. Without --every, they follow at once.",
+        ),
+        click.option(
+            "--keep",
+            type=click.IntRange(0),
+            metavar="N",
+            help="Keep only the newest N delivered batches, in --out and in --store. [default: all]",
+        ),
+    )
+
+
+def open_delivery(
+    target: SubmissionTarget, key: str, *, wait: int, private: bool, encrypt: bool
+) -> Callable[[Path], SubmissionReceipt]:
+    """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.statement_signing import known_network
+    from ...node.client.submitting.unattended import UnattendedSubmitter
+
+    network = known_network(target.data_dir)
+    submitter = UnattendedSubmitter(
+        outbox=Outbox.of(target.data_dir),
+        key=open_author(target, key),
+        options={"network": network, "key_name": key, "wait": wait, "private": private, "encrypt": encrypt},
+        timeout_seconds=target.timeout,
+        on_warning=lambda warning: _log(f"warning: {warning}"),
+    )
+    return lambda path: ask_node(target.api, target.data_dir, lambda client: submitter.submit(client, path))
+
+
+def run_rounds(
+    producer: BatchProducer,
+    out: Path,
+    schedule: Schedule,
+    deliver: Callable[[Path], SubmissionReceipt] | None,
+    *,
+    as_json: bool,
+) -> None:
+    """Make batches in `out` until the schedule ends, and print a line for each."""
+    from ...gan.batch.rounds import ProducerNode, RoundsFolder
+
+    fit_once = cache(producer.fit_clusters)  # it prints a note
+    node = ProducerNode(
+        producer=replace(producer, on_message=_log, notes_seed_use=False, fit_clusters=fit_once),
+        folder=RoundsFolder(out),
+        deliver=deliver,
+        every_seconds=schedule.every_seconds,
+        batches=schedule.batches,
+        keep=schedule.keep,
+        passing_errors=(CheckFailedError, NotFoundError, RefusedError, UnreachableError),
+        on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}"),
+    )
+    for finished in node.run():
+        with suppress(OSError):  # the log may be on a disk that is full
+            _print_round(finished, as_json=as_json)
+    _log(f"finished: {out} has reached --batches {schedule.batches}. Raise that number to make more")
+
+
+def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool) -> None:
+    receipt = finished.receipt
+    if as_json:
+        content = {
+            "round": finished.number,
+            "batch": str(finished.folder),
+            "images": finished.images,
+            "clusters": finished.clusters,
+            "seconds": round(finished.seconds, 3),
+            "receipt": None if receipt is None else receipt.to_json(),
+        }
+        click.echo(json.dumps(content))
+        return
+    where = (
+        "not submitted"
+        if receipt is None
+        else f"block {receipt.parts[-1].height}, batch {receipt.group.hex()}"
+    )
+    made = f"{finished.images} images in {finished.clusters} clusters, {finished.seconds:.1f} s"
+    emit({}, as_json=False, lines=[f"{_now()} {finished.folder}: {made}, {where}"])
+
+
+def _log(text: str) -> None:
+    with suppress(OSError):
+        say(f"{_now()} {text}")
+
+
+def _now() -> str:
+    return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

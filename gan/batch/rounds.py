@@ -1,0 +1,254 @@
+"""The producer node, which makes and delivers one batch after the other (`facechain produce --every`).
+
+    OUT/batch-000001/    the batch folder of each round
+    OUT/rounds.json      how many rounds were delivered
+
+A round is made, delivered and then counted, and the next begins only after that. So at most one batch waits for a
+node. Each step can be repeated: generating continues where it stopped, a written folder is not made again, and a
+node is not sent what it has. A kill and a passing failure are therefore handled alike, by repeating the step.
+"""
+
+from __future__ import annotations
+
+import errno
+import re
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final, Generic, TypeVar
+
+from ...consensus.base.errors import DecodeError
+from ...consensus.image_records import Records
+from ...media.errors import FileRejected, SigningError
+from ...media.files.atomic_write import Durability, write_file
+from ...media.files.locks import file_lock
+from ..errors import BatchFolderError, ImageStoreError, ProducerError
+from ..json_files import canonical_json, read_document
+from .folder import BATCH_FILE, RECORDS_FILE
+from .imagestore import ImageStore
+from .producer import BatchProducer
+from .unfinished_run import discard_unfinished, unfinished_folder
+
+FORMAT: Final = "facechain-rounds-1"
+STATE_FILE: Final = "rounds.json"
+LOCK_FILE: Final = ".lock"
+DELETING_FOLDER: Final = ".deleting"
+RETRY_SECONDS_MIN: Final = 1.0
+RETRY_SECONDS_MAX: Final = 30.0
+REMINDER_SECONDS: Final = 600.0
+"""How often a failure is reported while it lasts."""
+
+_PASSING_ERRNOS: Final = frozenset(
+    {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.ENFILE, errno.ESTALE}
+)
+_ROUND_NAME: Final = re.compile(r"batch-([0-9]{6}|[1-9][0-9]{6,})")
+
+ReceiptT = TypeVar("ReceiptT")
+ResultT = TypeVar("ResultT")
+
+
+@dataclass(frozen=True, slots=True)
+class RoundsFolder:
+    """The folder that holds a producer node's batches."""
+
+    path: Path
+
+    def of_round(self, number: int) -> Path:
+        return self.path / f"batch-{number:06d}"
+
+    def numbers(self) -> list[int]:
+        """Return the numbers of the rounds whose folders are here, oldest first."""
+        names = (_ROUND_NAME.fullmatch(entry.name) for entry in self.path.iterdir())
+        return sorted(int(name[1]) for name in names if name)
+
+    def claim(self) -> ExitStack:
+        """Create the folder if it is new, and lock it until the result is closed.
+
+        Raises:
+            BatchFolderError: another producer uses the folder, or it holds batches that no producer node made.
+        """
+        self.path.mkdir(parents=True, exist_ok=True)
+        state = self.path / STATE_FILE
+        if not state.exists() and ((self.path / BATCH_FILE).exists() or self.numbers()):
+            raise BatchFolderError(
+                f"{self.path} already holds a batch, but no {STATE_FILE} of a producer that keeps running",
+                hint="choose another --out",
+            )
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(file_lock(self.path / LOCK_FILE))
+            except BlockingIOError:
+                raise BatchFolderError(
+                    f"another producer is working in {self.path}", hint="stop it, or choose another --out"
+                ) from None
+            if not state.exists():
+                self.save_delivered(0)
+            return stack.pop_all()
+
+    def delivered(self) -> int:
+        """Return the number of the last delivered round. Raises `BatchFolderError` if its record is damaged."""
+        with suppress(ProducerError):
+            state = read_document(self.path / STATE_FILE) or {}
+            if (
+                state.get("format") == FORMAT
+                and type(number := state.get("delivered")) is int
+                and number >= 0
+            ):
+                return number
+        raise BatchFolderError(
+            f"{self.path / STATE_FILE} is damaged, or its format is not {FORMAT}", hint="choose another --out"
+        )
+
+    def save_delivered(self, number: int) -> None:
+        content = canonical_json({"format": FORMAT, "delivered": number})
+        write_file(self.path / STATE_FILE, content, durability=Durability.NAME)
+
+    def delete_up_to(self, last: int, store: ImageStore | None) -> None:
+        """Delete the folders of the rounds up to `last`, and their images in `store`.
+
+        A folder loses its name first, so that no kill leaves a part of a batch that looks like a whole one.
+        """
+        deleting = self.path / DELETING_FOLDER
+        if deleting.exists():
+            shutil.rmtree(deleting)
+        for folder in (self.of_round(number) for number in self.numbers() if number <= last):
+            if folder.is_symlink() or not folder.is_dir():  # the user has moved the batch elsewhere
+                continue
+            if store is not None:
+                with suppress(FileNotFoundError, DecodeError):
+                    store.remove(_records(folder).file_hashes())
+            shutil.rmtree(folder.rename(deleting))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Round(Generic[ReceiptT]):
+    """A finished round. It has no seed, so it can be logged."""
+
+    number: int
+    folder: Path
+    images: int
+    clusters: int
+    seconds: float
+    receipt: ReceiptT | None
+    """None if batches are not delivered."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProducerNode(Generic[ReceiptT]):
+    """Runs the rounds of one folder."""
+
+    producer: BatchProducer
+    """It must draw its seeds."""
+    folder: RoundsFolder
+    deliver: Callable[[Path], ReceiptT] | None
+    """Registers a batch folder, or raises. With None, the folders are left for a later run to deliver."""
+    every_seconds: float = 0
+    """The time from the start of one round to the start of the next. Missed rounds are not made up for."""
+    batches: int | None = None
+    """The number of the last round. Those of earlier runs count, so that a restart does not raise the limit."""
+    keep: int | None = None
+    """How many delivered batches to keep, or None for all."""
+    passing_errors: tuple[type[Exception], ...] = ()
+    """The errors of `deliver` that waiting can cure."""
+    on_wait: Callable[[Exception], object] = lambda _: None
+    clock: Callable[[], float] = time.monotonic
+    sleep: Callable[[float], object] = time.sleep
+
+    def run(self) -> Iterator[Round[ReceiptT]]:
+        """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
+        with self._patiently(self.folder.claim):
+            number, due = self.folder.delivered(), self.clock()
+            self._delete_old(number)
+            while self.batches is None or number < self.batches:
+                number += 1
+                if self.deliver is None and self.folder.of_round(number).exists():
+                    continue
+                if (left := due - self.clock()) > 0:
+                    self.sleep(left)
+                due = self.clock() + self.every_seconds
+                yield self._round(number)
+                self._delete_old(number)
+
+    def _round(self, number: int) -> Round[ReceiptT]:
+        began, out, receipt = self.clock(), self.folder.of_round(number), None
+        was_written = out.exists()
+        self._patiently(partial(self._make, out))
+        if self.deliver is not None:
+            try:
+                receipt = self._patiently(partial(self.deliver, out))
+            except FileRejected as error:
+                if not was_written:
+                    raise
+                # Images are not synced one by one, so a power cut can damage the newest folder.
+                aside = out.rename(out.with_name(f"{out.name}.damaged-{time.time_ns()}"))
+                self.producer.on_message(f"warning: moved a damaged batch to {aside}: {error}")
+                return self._round(number)
+        records = _records(out)
+        if self.deliver is not None:
+            self._patiently(partial(self.folder.save_delivered, number))
+        return Round(
+            number=number,
+            folder=out,
+            images=len(records),
+            clusters=len({record.cluster for record in records}),
+            seconds=self.clock() - began,
+            receipt=receipt,
+        )
+
+    def _make(self, out: Path) -> None:
+        if out.exists():
+            discard_unfinished(out)
+            return
+        was_stopped = unfinished_folder(out).exists()
+        try:
+            with self.producer.batch(out):
+                return
+        except BatchFolderError as error:
+            if not was_stopped or self._can_pass(error):
+                raise
+            # Nothing of it has been registered, and a service must start after its options were changed.
+            self.producer.on_message(f"starting the round again, because {error.message}")
+        discard_unfinished(out)
+        with self.producer.batch(out):
+            return
+
+    def _delete_old(self, delivered: int) -> None:
+        if self.keep is not None and self.deliver is not None:
+            self._patiently(partial(self.folder.delete_up_to, delivered - self.keep, self.producer.store))
+
+    def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
+        """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""
+        pause, reported, remind_at = RETRY_SECONDS_MIN, "", 0.0
+        while True:
+            try:
+                return step()
+            except Exception as error:
+                if not self._can_pass(error):
+                    raise
+                reason = re.sub(
+                    r"\w*\d\w*", "", str(error)
+                )  # counts and temporary names change with each try
+                if reason != reported or self.clock() >= remind_at:
+                    reported, remind_at = reason, self.clock() + REMINDER_SECONDS
+                    self.on_wait(error)
+            self.sleep(pause)
+            pause = min(2 * pause, RETRY_SECONDS_MAX)
+
+    def _can_pass(self, error: BaseException) -> bool:
+        """Return whether an error comes from a node, a signer, a store or a disk, and not from a wrong option or path."""
+        if isinstance(error, OSError):
+            return error.errno in _PASSING_ERRNOS or isinstance(error, ConnectionError | TimeoutError)
+        cause = error.__cause__
+        if isinstance(error, (SigningError, *self.passing_errors)):
+            return True
+        if isinstance(error, ImageStoreError) and not isinstance(cause, FileNotFoundError | PermissionError):
+            return cause is not None  # each storage library has its own errors for an outage
+        return cause is not None and self._can_pass(cause)
+
+
+def _records(folder: Path) -> Records:
+    return Records((folder / RECORDS_FILE).read_bytes())

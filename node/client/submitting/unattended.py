@@ -1,0 +1,103 @@
+"""Registers the batch folders of a producer that nobody watches, and that repeats a submission until it succeeds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, RefusedError
+from .key_rotation_lookup import predecessors
+from .outbox import Draft, Outbox, OutboxBatch
+from .planning import DraftOptions, load_batch
+from .submitter import DeliveryOptions, Submitter, resume_batches
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ..base.low_level_client import NodeApi
+    from .batch_splitting_and_receipts import SubmissionReceipt
+
+RECENT_BATCHES: Final = 100
+"""How many of the outbox's newest batches are read in a round, so that rounds do not get slower over the years."""
+
+
+class _Selection(Outbox):
+    """An outbox that lists only some of its recent batches. The user's other submissions are left alone."""
+
+    def __init__(self, outbox: Outbox, is_wanted: Callable[[Draft], bool]) -> None:
+        super().__init__(outbox.root)
+        self._is_wanted = is_wanted
+
+    def groups(self) -> tuple[OutboxBatch, ...]:
+        found = []
+        for group in super().groups()[-RECENT_BATCHES:]:
+            with suppress(CheckFailedError):
+                if self._is_wanted(group.draft()):
+                    found.append(group)
+        return tuple(found)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnattendedSubmitter:
+    """Submits folders so that each is registered once, even if the key or the options changed between two tries."""
+
+    outbox: Outbox
+    key: LedgerKey
+    options: DraftOptions
+    timeout_seconds: float
+    on_warning: Callable[[str], object]
+    _warned: set[str] = field(default_factory=set)
+
+    async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
+        """Return the receipt once the batch at `path` is in a block and the node has its files.
+
+        Batches from the folders beside it are sent again if the chain has lost them.
+
+        Raises:
+            ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
+        """
+        lineage = (self.key.public, *await predecessors(client, self.key.public))
+        delivery = DeliveryOptions(timeout_seconds=self.timeout_seconds, on_progress=lambda *_: None)
+        await self._resend_lost(client, path.absolute(), delivery)
+        folder = await in_thread(load_batch, path, delivery["on_progress"], skip_damaged=False)
+        submitter = Submitter(
+            client=client, outbox=self.outbox, open_key=lambda: self.key, lineage=lineage, **delivery
+        )
+        wait = max(self.options.get("wait", 0), 1)
+        if begun := await in_thread(self._begun, folder.manifest_hash):
+            receipt = await submitter.deliver(begun, wait=wait, folder=folder)
+        else:
+            options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
+            receipt = await submitter.submit(folder, **options)
+        if failed := receipt.objects.get("failed"):
+            raise RefusedError(f"{failed} files of {path} are not uploaded yet: {receipt.objects['skipped']}")
+        for warning in receipt.warnings:
+            self._warn(warning)
+        return receipt
+
+    def _begun(self, manifest_hash: bytes) -> OutboxBatch | None:
+        """Return the earlier submission that may have registered these images. Drop one by another key that cannot."""
+        for group in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).groups():
+            if group.draft().author == self.key.public or group.statement("part-0000") is not None:
+                return group
+            group.drop()
+        return None
+
+    async def _resend_lost(self, client: NodeApi, path: Path, delivery: DeliveryOptions) -> None:
+        earlier = _Selection(
+            self.outbox, lambda draft: Path(draft.path).parent == path.parent and Path(draft.path) != path
+        )
+        resumed = resume_batches(
+            client, earlier, lambda _: self.key, delivery, wait=1, author=self.key.public
+        )
+        async for batch in resumed:
+            if batch.error is not None:
+                self._warn(f"could not confirm the earlier batch {batch.path}: {batch.error.diagnostics()}")
+
+    def _warn(self, warning: str) -> None:
+        if warning not in self._warned:
+            self._warned.add(warning)
+            self.on_warning(warning)

@@ -1,0 +1,196 @@
+"""`produce --every` and `--batches`. Time passes only in the producer's pauses, where the tests also end each fault."""
+
+import errno
+import hashlib
+import json
+import re
+import signal
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.gan.batch import imagestore, rounds
+from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
+from support.chain import STRANGER, SUBMITTER
+from support.commands import failure
+from support.onnx_generators import write_portraits
+from support.statements import rotation
+
+COMMAND = ("produce", "--generator", "p.onnx", "--count", "4", "--out", "out", "--key", "sam")
+
+
+class Clock:
+    """Records the pauses, and takes the next of `actions` in each. When none is left, it sends SIGTERM."""
+
+    def __init__(self):
+        self.pauses, self.actions = [], []
+
+    def sleep(self, seconds):
+        self.pauses.append(seconds)
+        if not self.actions:
+            signal.raise_signal(signal.SIGTERM)
+        self.actions.pop(0)()
+
+
+@pytest.fixture(autouse=True)
+def clock(tmp_path, monkeypatch, keeper):
+    monkeypatch.chdir(tmp_path)
+    write_portraits(Path("p.onnx"))
+    monkeypatch.setattr(
+        "facechain.gan.batch.produce.write_clustering", lambda *_: None
+    )  # charts take a second
+    clock = Clock()
+    timed = partial(rounds.ProducerNode, sleep=clock.sleep, clock=lambda: sum(clock.pauses))
+    monkeypatch.setattr(rounds, "ProducerNode", timed)
+    return clock
+
+
+@pytest.fixture
+def produce(capsys):
+    def rounds_and_log(*options):
+        code = run([*COMMAND, *options, "--json"])
+        out, err = capsys.readouterr()
+        assert code == 0, err
+        return [json.loads(line) for line in out.splitlines()], err
+
+    return rounds_and_log
+
+
+def nothing():
+    pass
+
+
+def folders():
+    return sorted(path.name for path in Path("out").iterdir() if path.is_dir())
+
+
+def written():
+    return sorted(
+        hashlib.sha256(path.read_bytes()).hexdigest() for path in Path("out").glob("batch-??????/images/*")
+    )
+
+
+def registered(node):
+    def get(path):
+        with urlopen(f"{node.url}/v1/{path}") as answer:
+            return json.load(answer)
+
+    batches = get("stages?step=image-batch")["stages"]
+    return sorted(
+        image["file_hash"] for batch in batches for image in get(f"batches/{batch['id']}/images")["images"]
+    )
+
+
+def test_rounds_keep_their_pace_and_their_limits_over_restarts(produce, clock, keeper, data_dir):
+    clock.actions = [nothing]
+    made, log = produce("--every", "10m")
+    assert ([line["round"] for line in made], clock.pauses) == ([1, 2], [600, 600])
+    assert log.count("using --clusters") == 1
+    assert registered(keeper) == written()
+    Path("out/notes").mkdir()
+    made, _ = produce("--batches", "3", "--keep", "1")
+    assert [(line["round"], line["images"], line["receipt"]["confirmations"]) for line in made] == [(3, 4, 1)]
+    assert folders() == ["batch-000003", "notes"]
+    assert sorted(path.name for path in data_dir.glob("images/*/*")) == written()
+    assert produce("--batches", "3", "--keep", "0")[0] == produce("--batches", "3")[0] == written() == []
+    assert len(set(registered(keeper))) == len(registered(keeper)) == 12
+
+
+def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock, keeper, silent):
+    clock.actions = [nothing] * 6
+    made, log = produce("--every", "1s", "--keep", "0", "--api", silent)
+    assert (made, folders(), clock.pauses) == ([], ["batch-000001"], [1, 2, 4, 8, 16, 30, 30])
+    assert log.count("waiting, and trying again") == 1
+    waiting = written()
+    assert "grant key" in produce("--batches", "1", "--key", "stranger")[1]
+    produce("--batches", "1")
+    assert registered(keeper) == waiting
+
+
+def disk_full(*_, **__):
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, keeper):
+    faults = (
+        (rounds, "write_file", disk_full),
+        (imagestore, "write_file", disk_full),
+        (ImageFileStore, "space", lambda _: UploadSpace(used_bytes=9, quota_bytes=9, capacity_bytes=9)),
+    )
+    with ExitStack() as stack:
+        for fault in faults:
+            patch = stack.enter_context(pytest.MonkeyPatch.context())
+            patch.setattr(*fault)
+            clock.actions.append(patch.undo)
+        (made,), log = produce("--batches", "1")
+    assert (log.count("No space left"), log.count("4 files of out/batch-000001 are not uploaded")) == (2, 1)
+    assert made["receipt"]["objects"]["sent"] == 4
+    assert (registered(keeper), folders()) == (written(), ["batch-000001"])
+
+
+@pytest.mark.parametrize("privacy", [(), ("--encrypt",)])
+def test_uncounted_round_is_not_registered_again_after_a_move_and_a_key_rotation(
+    produce, keeper, data_dir, privacy
+):
+    printed = str(produce("--batches", "1", *privacy))
+    seeds = re.findall("[0-9a-f]{64}", "".join(path.read_text() for path in data_dir.glob("seeds/*")))
+    assert [seed in printed for seed in seeds] == [False] * len(privacy)
+    before = registered(keeper)
+    rounds.RoundsFolder(Path("out").rename("moved")).save_delivered(0)
+    handover = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
+    keeper._call(
+        keeper.node.submit(
+            [keeper.node.sign(SUBMITTER, handover, sequence=keeper.node.chain.tree.tip.height)]
+        )
+    )
+    keeper.seal(2)
+    made, log = produce("--batches", "1", "--out", "moved", "--key", "stranger", *privacy)
+    assert registered(keeper) == before
+    # Only the key that encrypted the files can check their upload.
+    assert (len(made), "belongs to key sam" in log) == ((0, True) if privacy else (1, False))
+
+
+def test_stopped_round_with_other_options_and_damaged_batch_are_made_anew(produce, keeper):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(imagestore, "write_file", disk_full)
+        produce("--batches", "1", "--count", "5")
+    made, log = produce("--batches", "1", "--no-submit")
+    assert "starting the round again" in log
+    assert (made[0]["images"], made[0]["receipt"], registered(keeper)) == (4, None, [])
+    Path("out/batch-000001/images/00000002.png").write_bytes(b"")
+    assert "moved a damaged batch" in produce("--batches", "1")[1]
+    assert (registered(keeper), len(folders())) == (written(), 2)
+
+
+def test_folders_of_others_are_refused(capsys):
+    def refusal():
+        assert run([*COMMAND, "--batches", "1", "--keep", "0"]) != 0
+        return capsys.readouterr().err
+
+    with rounds.RoundsFolder(Path("out")).claim():
+        assert "another producer is working" in refusal()
+    Path("out/batch-000001").mkdir()
+    Path("out/rounds.json").write_text("{")
+    assert "rounds.json is damaged" in refusal()
+    Path("out/rounds.json").unlink()
+    assert "already holds a batch" in refusal()
+    assert folders() == ["batch-000001"]
+
+
+def test_options_that_do_not_fit_rounds_are_refused_at_once(capsys):
+    for options, words in {
+        "--every 10": "is not a duration",
+        "--every 9999999999d": "at most 366d",
+        "--every 1m --seed 7": "--seed describes one batch",
+        "--batches 2 --first 8": "--first describes one batch",
+        "--batches 2 --images .": "--images describes one batch",
+        "--every 1m --no-submit": "would fill the disk",
+        "--keep 2": "use it with --every",
+        "--keep 2 --batches 3 --no-submit": "without --no-submit",
+    }.items():
+        code, message = failure(capsys, *COMMAND, *options.split())
+        assert (code, words in message, Path("out").exists()) == (3, True, False), message
