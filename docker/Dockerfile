@@ -1,7 +1,9 @@
-# Two images from one file, built from the root of the repository:
+# Three images from one file, built from the root of the repository:
 #   docker build -f docker/Dockerfile --target validator -t facechain:validator .
+#   docker build -f docker/Dockerfile --target generator -t facechain:generator .
 #   docker build -f docker/Dockerfile --target producer  -t facechain:producer  .
-# The validator does not include torch. PIP_ARGS may name another index, for example one with a CPU-only torch.
+# The generator adds what `facechain produce` needs for portraits. Only the producer includes torch.
+# PIP_ARGS may name another index, for example one with a CPU-only torch.
 # The image's version names the commit, followed by `.unchecked`. To set it exactly, pass what `facechain --version`
 # prints as FACECHAIN_BUILD_VERSION. PYTHON_IMAGE needs Python 3.11 or newer, and apt-get for the producer.
 
@@ -22,11 +24,15 @@ FROM build AS build-validator
 # hadolint ignore=SC2086
 RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[c2pa,s3]"
 
-FROM build-validator AS build-producer
+FROM build-validator AS build-generator
+# hadolint ignore=SC2086
+RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[generate]"
+
+FROM build-generator AS build-producer
 # hadolint ignore=SC2086
 RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[producer]"
 
-# What both images share: an unprivileged user, one volume, no shell between the init system and the node.
+# What all images share: an unprivileged user, one volume, no shell between the init system and the node.
 FROM ${PYTHON_IMAGE} AS runtime
 RUN groupadd --gid 10001 facechain \
  && useradd --uid 10001 --gid facechain --home-dir /data --no-create-home --shell /usr/sbin/nologin facechain \
@@ -54,6 +60,10 @@ RUN apt-get update \
  && apt-get install --yes --no-install-recommends gcc libc6-dev \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=build-producer /opt/facechain /opt/facechain
+USER 10001:10001
+
+FROM runtime AS generator
+COPY --from=build-generator /opt/facechain /opt/facechain
 USER 10001:10001
 
 # Last, so that a build without --target gives the small image.

@@ -1,4 +1,4 @@
-# A network of four nodes on one machine: three validators and a producing miner.
+# A network of four nodes on one machine: three validators, and a miner beside which `faces` registers portraits.
 #   docker compose -f docker/compose.yaml up --build --wait
 #   docker compose -f docker/compose.yaml logs found     # shows the token for POST /v1/marked-images
 #   docker compose -f docker/compose.yaml exec -T validator1 cat /data/genesis.json > trial-genesis.json
@@ -10,7 +10,7 @@ name: facechain
 
 x-node: &node
   image: facechain:validator
-  pull_policy: never # `found` builds it
+  pull_policy: never # `found` and `producer` build the images
   restart: unless-stopped
   init: false
   read_only: true
@@ -45,6 +45,7 @@ services:
       - validator2:/nodes/validator2
       - validator3:/nodes/validator3
       - producer:/nodes/producer
+      - faces:/nodes/faces
       - witness:/nodes/witness
 
   validator1:
@@ -71,14 +72,14 @@ services:
     ports: ["127.0.0.1:7443:7441"]
     volumes: ["validator3:/data"]
 
-  # Mines, and can make faces: docker compose -f docker/compose.yaml exec producer facechain produce -h
+  # Mines. For a batch of your own: docker compose -f docker/compose.yaml exec producer facechain produce -h
   producer:
     <<: *node
-    image: facechain:producer
+    image: facechain:generator
     build:
       context: ..
       dockerfile: docker/Dockerfile
-      target: producer
+      target: generator
       args: [FACECHAIN_BUILD_VERSION]
     environment:
       FACECHAIN_NODE_ADVERTISE: producer:7440
@@ -87,6 +88,19 @@ services:
       FACECHAIN_NODE_MINING_KEY: producer
     ports: ["127.0.0.1:7444:7441"]
     volumes: ["producer:/data"]
+
+  # Registers 24 new portraits every 15 seconds. It ends after 100 batches, so that a forgotten network fills no disk.
+  faces:
+    <<: *node
+    image: facechain:generator
+    restart: on-failure
+    command: ["produce", "--generator", "portraits", "--count", "24", "--per-person", "3", "--clusters", "4",
+              "--every", "15s", "--batches", "100", "--keep", "3", "--out", "/data/batches", "--key", "faces"]
+    healthcheck:
+      disable: true
+    environment:
+      FACECHAIN_API: http://producer:7441
+    volumes: ["faces:/data"]
 
   # Signs checkpoints with the administrator's key, which no node has.
   witness:
@@ -124,4 +138,5 @@ volumes:
   validator2: {}
   validator3: {}
   producer: {}
+  faces: {}
   witness: {}

@@ -3,7 +3,8 @@
 # Makes an administrator's and a producer's key without passphrase and the genesis, once; then gives every node
 # the genesis, the last one the producer's key, and the folder `witness` the administrator's key and the first node's
 # token. Every node also gets a trial certificate, and accepts one token that signs with the producer's key. The folder
-# `witness` keeps that token. Running it again changes nothing.
+# `witness` keeps that token. The folder `faces` gets a submitter's key of its own and the last node's API token.
+# Running it again changes nothing.
 set -eu
 
 network="$1" nodes="$2"
@@ -14,8 +15,9 @@ if [ ! -f "$network/genesis.json" ]; then
   rm -rf "$network/keys"
   facechain key new admin --no-passphrase --data-dir "$network"
   facechain key new producer --no-passphrase --data-dir "$network"
+  facechain key new faces --no-passphrase --data-dir "$network"
   facechain network init --name trial --preset test --data-dir "$network" \
-    --admin admin --producer producer --submitter producer --out "$network/genesis.json"
+    --admin admin --producer producer --submitter producer --submitter faces --out "$network/genesis.json"
 fi
 if [ ! -f "$network/certificate/chain.pem" ]; then
   rm -rf "$network/certificate"
@@ -26,7 +28,7 @@ if [ ! -s "$network/signing-token" ]; then
   (umask 077 && facechain node token new trial --key producer --data-dir "$network" >"$network/signing-token")
 fi
 
-for folder in "$@" witness; do
+for folder in "$@" witness faces; do
   install -d -m 0700 "$nodes/$folder" "$nodes/$folder/keys"
   install -m 0644 "$network/genesis.json" "$nodes/$folder/genesis.json"
 done
@@ -43,9 +45,15 @@ done
 install -m 0600 "$network/signing-token" "$nodes/witness/signing-token"
 install -m 0600 "$network/keys/producer.pem" "$nodes/$last/keys/producer.pem"
 install -m 0600 "$network/keys/admin.pem" "$nodes/witness/keys/admin.pem"
-if [ ! -f "$nodes/$1/api-token" ]; then
-  (umask 077 && od -An -tx1 -N32 /dev/urandom | tr -d ' \n' >"$nodes/$1/api-token")
-fi
+faces_key="$network/keys/faces.pem"
+[ -f "$faces_key" ] || faces_key="$network/keys/producer.pem" # a network of release 0.5.0 has no other submitter
+install -m 0600 "$faces_key" "$nodes/faces/keys/faces.pem"
+for node in "$1" "$last"; do
+  if [ ! -f "$nodes/$node/api-token" ]; then
+    (umask 077 && od -An -tx1 -N32 /dev/urandom | tr -d ' \n' >"$nodes/$node/api-token")
+  fi
+done
+install -m 0600 "$nodes/$last/api-token" "$nodes/faces/api-token"
 install -m 0600 "$nodes/$1/api-token" "$nodes/witness/api-token"
 
 if [ "$(id -u)" -eq 0 ]; then

@@ -17,7 +17,7 @@ from ...media.system.processes import ProcessId
 from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
-from . import status_tables
+from . import face_producer, status_tables
 from .control_nodes import ANY_PORT, TrialNetwork
 from .create import UNSET, WALLET_KEYS, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
@@ -64,7 +64,7 @@ def testnet() -> None:
 
 @testnet.command(
     epilog=examples(
-        "facechain testnet up --nodes 4 --mine",
+        "facechain testnet up --nodes 4 --mine --produce",
         "facechain testnet up --nodes 4 --mine --keep --json",
         "facechain testnet up --nodes 8 --miners 2 --topology ring --scenario partition.toml",
         "sudo facechain testnet up --nodes 8 --miners 2 --namespaces",
@@ -74,6 +74,12 @@ def testnet() -> None:
     "--nodes", type=click.IntRange(1, MAX_NODES), default=4, show_default=True, help="Number of nodes."
 )
 @click.option("--mine", is_flag=True, help="Let the first node mine. The same as --miners 1.")
+@click.option(
+    "--produce",
+    is_flag=True,
+    help=f"Register {face_producer.COUNT} new portraits every {face_producer.EVERY_SECONDS} seconds, and stop after "
+    f"{face_producer.BATCHES} batches. Implies --mine, and needs the extra 'generate'.",
+)
 @click.option(
     "--miners",
     type=click.IntRange(0, MAX_NODES),
@@ -114,6 +120,7 @@ def up(
     *,
     nodes: int,
     mine: bool,
+    produce: bool = False,
     miners: int,
     topology: str,
     degree: int,
@@ -136,6 +143,8 @@ def up(
     if miners > nodes:
         raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
+    if produce:
+        face_producer.check_installed()
     own = ProcessId.of(os.getpid())
     with interrupt_on_termination():
         _take_down_if_owned(root, lambda owner: not owner.is_running())
@@ -143,7 +152,8 @@ def up(
             network = TrialNetwork.found(
                 root,
                 count=nodes,
-                mines=mine or miners > 0,
+                mines=mine or produce or miners > 0,
+                produces=produce,
                 miners=max(miners, 1),
                 topology=Topology(topology),
                 degree=degree,
@@ -422,9 +432,11 @@ def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
         say(f"  facechain node start --peers {peer} --genesis {shlex.quote(str(record.genesis_file))} \\")
         # A data directory belongs to one network, so its name must differ for the next test network.
         say(f"    --data-dir node-{record.network_id.hex()[:8]} --listen {ANY_PORT} --api {ANY_PORT}")
-    say("mark and register an image with:")
-    say(f"  export TOKEN=$(cat {shlex.quote(str(record.signing_token_file))})")
-    say("""  curl --fail -H "Authorization: Bearer $TOKEN" -H 'Content-Type: image/png' \\""")
-    say('    --data-binary @image.png -o marked.png "$FACECHAIN_API/v1/marked-images?model=NAME"')
+    if record.producer is not None:
+        count, every = face_producer.COUNT, face_producer.EVERY_SECONDS
+        say(f"watch the faces arrive at {network.nodes[0].url}")
+        say(
+            f"  {count} every {every} s, until there are {count * face_producer.BATCHES:,}; log: {record.producer_file}"
+        )
     say(f"keys: {', '.join(WALLET_KEYS)}; logs: {record.root}/{NODE_PREFIX}*/{record.wallet.log_file.name}")
     say(f"stop it with: facechain testnet down{folder}" if keep else "stop it with Ctrl-C")

@@ -22,6 +22,7 @@ from ...media.system.processes import ProcessId, wait_for_end
 from ...media.system.signals import posix_signal
 from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
+from .face_producer import producer_arguments
 from .fork_detection import Agreement
 from .node_status import NodeSnapshot
 from .placement_and_partitions import LOOPBACK, environment_of
@@ -43,6 +44,7 @@ STATUS_SECONDS: Final = 5.0
 LOG_LINES: Final = 4
 LOG_TAIL_BYTES: Final = 8_192
 ANY_PORT: Final = f"{LOOPBACK}:0"
+FACE_PRODUCER: Final = "producer"
 WITNESS: Final = "witness"
 WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
 """Options that make `facechain checkpoint witness` sign blocks often, so that they are final within seconds."""
@@ -106,7 +108,8 @@ class TrialNetwork:
     def start_all(self) -> None:
         """Start all nodes and wait until their ports are open. Nodes that dial no others start first.
 
-        If any node mines, a process that signs checkpoints (the witness) is started too.
+        If any node mines, a process that signs checkpoints (the witness) is started too. So is the producer of faces,
+        if the network was created with one.
 
         Raises:
             RefusedError: a node exited while starting. The message quotes the end of its log.
@@ -116,6 +119,9 @@ class TrialNetwork:
         self.start([node.name for node in self.nodes if node.dials])
         if any(node.mines for node in self.nodes):
             self._start_witness()
+        if self.record.producer_dir.root.exists():
+            arguments = producer_arguments(self.record, str(self.nodes[0].url))
+            self._start_client(FACE_PRODUCER, arguments, self.record.producer_file)
 
     def _start_witness(self) -> None:
         """Start a process that regularly declares a recent block final, by signing it with the administrator's key.
@@ -124,12 +130,13 @@ class TrialNetwork:
         """
         wallet, node = self.record.wallet.root, self.nodes[0]
         arguments = ["--key", ADMINISTRATOR, "--data-dir", str(wallet), "--api", str(node.url), *WITNESS_PACE]
+        self._start_client(WITNESS, ["checkpoint", "witness", *arguments], self.record.witness_file)
+
+    def _start_client(self, name: str, arguments: Sequence[str], output: Path) -> None:
+        """Start a command that runs beside the nodes, and save its process in the field `name` of testnet.json."""
         with uninterrupted():
-            child = spawn(
-                facechain_command("checkpoint", "witness", *arguments), output=self.record.witness_file
-            )
-            self._children[WITNESS] = child
-            self._update(witness=ProcessId.of(child.pid))
+            child = self._children[name] = spawn(facechain_command(*arguments), output=output)
+            self._update(**{name: ProcessId.of(child.pid)})
 
     def start(self, names: Sequence[str]) -> None:
         """Start the named nodes in parallel, and wait until their ports are open.
@@ -337,7 +344,9 @@ class TrialNetwork:
 
     def stop(self) -> tuple[str, ...]:
         """Stop all nodes with SIGTERM, then with SIGKILL after `STOP_SECONDS`. Return the names of the killed ones."""
-        self._end_witness()
+        self.reload()
+        self._end_client(FACE_PRODUCER, self.record.producer, self.record.producer_dir.root)
+        self._end_client(WITNESS, self.record.witness, self.record.wallet.root)
         names = [node.name for node in self.nodes]
         killed = self._end(names, signal.SIGTERM, STOP_SECONDS)
         left = self._end(killed, posix_signal("SIGKILL"), KILL_SECONDS)
@@ -345,17 +354,16 @@ class TrialNetwork:
             raise CheckFailedError(f"test network: could not stop {', '.join(left)}")
         return killed
 
-    def _end_witness(self) -> None:
-        """Kill the process that signs checkpoints. It is crash-safe, so it needs no orderly shutdown."""
-        self.reload()
-        process, child = self.record.witness, self._children.pop(WITNESS, None)
+    def _end_client(self, name: str, process: ProcessId | None, data_dir: Path) -> None:
+        """Kill the witness or the producer. Both are crash-safe, so they need no orderly shutdown."""
+        child = self._children.pop(name, None)
         if process is None:
             return
-        send(process, posix_signal("SIGKILL"), argument=str(self.record.wallet.root))
+        send(process, posix_signal("SIGKILL"), argument=str(data_dir))
         wait_for_end([process], seconds=KILL_SECONDS)
         if child is not None:
             child.wait()
-        self._update(witness=None)
+        self._update(**{name: None})
 
     def _end(self, names: Sequence[str], number: signal.Signals, seconds: float) -> tuple[str, ...]:
         """Send a signal to the named nodes, wait up to `seconds`, and return the names of those still running."""

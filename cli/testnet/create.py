@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...media.system.processes import ProcessId
 from ..errors import RefusedError
+from .face_producer import FACES_KEY
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
 from .topology import DEFAULT_DEGREE, Topology, links
 
@@ -48,12 +49,14 @@ def create_testnet(
     degree: int = DEFAULT_DEGREE,
     seed: int = 0,
     owner: ProcessId | None = None,
+    produces: bool = False,
 ) -> NetworkRecord:
     """Create the files of a network of `count` nodes in `root`, without starting it.
 
     The first `miners` nodes are set up to mine, or none if `mines` is False. Each miner has its own key, so
     that mining can go on in both halves when the network is split. The first miner uses the user's own
     producer key. `topology`, `degree` and `seed` choose which nodes connect to which (see `topology.links`).
+    With `produces`, the network gets a producer of faces.
 
     Raises:
         RefusedError: `root` is not empty.
@@ -65,7 +68,8 @@ def create_testnet(
     mining_keys = dict.fromkeys(names[: miners if mines else 0], keys[PRODUCER])
     for name in tuple(mining_keys)[1:]:
         mining_keys[name] = _new_key()
-    genesis = _genesis(keys, mining_keys)
+    faces = {FACES_KEY: _new_key()} if produces else {}
+    genesis = _genesis(keys | faces, mining_keys)
     dials: dict[str, list[str]] = {name: [] for name in names}
     for lower, higher in sorted(links(topology, count, degree=degree, seed=seed)):
         dials[names[higher]].append(names[lower])
@@ -80,6 +84,8 @@ def create_testnet(
     _claim(record)
     _write(record, GenesisDocument.of(genesis), keys, mining_keys)
     _prepare_marking(record, keys[SUBMITTER])
+    if produces:
+        _prepare_producer(record, faces[FACES_KEY])
     if topology.is_fixed:
         for name in names:
             record.data_dir(name).config_file.write_text(OWN_LINKS_ONLY, encoding="utf-8")
@@ -138,7 +144,7 @@ def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]
     from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
 
     producers = sorted({key.public for key in (keys[PRODUCER], *mining_keys.values())})
-    submitters = sorted(keys[name].public for name in (PRODUCER, SUBMITTER))
+    submitters = sorted(key.public for name, key in keys.items() if name != ADMINISTRATOR)
     return Genesis(
         name=NETWORK_NAME,
         params=PRESETS[PRESET],
@@ -184,6 +190,15 @@ def _write(
         layout.tokens.symlink_to(Path("..", wallet.root.name, wallet.tokens.name))
         if node.name in mining_keys:
             Keystore(layout.keys).add(PRODUCER, mining_keys[node.name], None)
+
+
+def _prepare_producer(record: NetworkRecord, key: LedgerKey) -> None:
+    from ...node.keys.keystore import Keystore
+    from ...node.keys.owner_only_files import create_private_file
+
+    layout = record.producer_dir.create()
+    Keystore(layout.keys).add(FACES_KEY, key, None)
+    create_private_file(layout.api_token_file, record.wallet.api_token_file.read_bytes())
 
 
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:

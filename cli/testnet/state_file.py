@@ -107,6 +107,8 @@ class NetworkRecord:
     """
     witness: ProcessId | None = None
     """The process that signs votes to make blocks final, with the administrator's key. None if none was started."""
+    producer: ProcessId | None = None
+    """The process that keeps registering faces. None if none was started."""
 
     def beyond(self, name: str) -> tuple[str, ...]:
         """Return the names of the nodes that the node `name` cannot reach while the test network is split into groups."""
@@ -142,6 +144,16 @@ class NetworkRecord:
         """The file that collects the output of the process that signs checkpoints."""
         return self.wallet.root / WITNESS_FILE
 
+    @property
+    def producer_dir(self) -> DataDir:
+        """The data directory of the process that keeps registering faces. It exists only if the network has one."""
+        return DataDir(root=self.wallet.root / "faces")
+
+    @property
+    def producer_file(self) -> Path:
+        """The file that collects that process's output."""
+        return self.producer_dir.root / OUTPUT_FILE
+
     def made(self) -> Iterator[Path]:
         """Yield the files and folders that were created for this test network.
 
@@ -166,6 +178,7 @@ class NetworkRecord:
             "lan": self.lan,
             "owner": None if self.owner is None else asdict(self.owner),
             "witness": None if self.witness is None else asdict(self.witness),
+            "producer": None if self.producer is None else asdict(self.producer),
         }
         text = json.dumps(content, indent=2) + "\n"
         write_file(self.root / RECORD_FILE, text.encode(), durability=Durability.NONE, replace=not first)
@@ -188,11 +201,11 @@ class NetworkRecord:
             network_id = bytes.fromhex(content["network_id"])
             groups = tuple(_names(group) for group in content["groups"])
             lan = _number(content["lan"])
-            owner, witness = (
+            owner, witness, producer = (
                 None
                 if (entry := content.get(name)) is None
                 else _process(entry["pid"], entry["started_ticks"])
-                for name in ("owner", "witness")
+                for name in ("owner", "witness", "producer")
             )
         except (KeyError, TypeError, ValueError):
             raise _invalid_record(path, "fields are missing or invalid") from None
@@ -206,6 +219,7 @@ class NetworkRecord:
             lan=lan,
             owner=owner,
             witness=witness,
+            producer=producer,
         )
 
 

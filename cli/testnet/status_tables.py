@@ -203,6 +203,7 @@ def as_json(
         "genesis": str(record.genesis_file),
         "wallet": str(record.wallet.root),
         "signing_token_file": str(record.signing_token_file),
+        "producer_log": None if record.producer is None else str(record.producer_file),
         "namespaces": record.lan is not None,
         "groups": [list(group) for group in record.groups],
         "tips": len({view.tip for view in views if view.tip is not None}),

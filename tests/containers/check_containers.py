@@ -1,9 +1,9 @@
-"""Build the validator image, and run the network of docker/compose.yaml through a submission and an audit.
+"""Build the images of docker/compose.yaml, run its network, and audit one of its producer's faces at a validator.
 
     make check-containers
 
-It uses Docker if an engine answers, and otherwise buildah, which needs root, debootstrap and iproute2. The producer
-mines in the validator image too, and the monitoring profile is left out. The Kubernetes manifests are checked against
+It uses Docker if an engine answers, and otherwise buildah, which needs root, debootstrap and iproute2. The monitoring
+profile is left out. The Kubernetes manifests are checked against
 their schema. The last line of stdout is JSON; exit code 0 means that everything passed, 5 that something is missing here.
 """
 
@@ -33,7 +33,8 @@ from facechain.version import find_version
 NODES: Final = ("validator1", "validator2", "validator3", "producer")
 BUILDAH_NEEDS: Final = ("buildah", "debootstrap", "ip", "unshare", "nsenter", "pgrep")
 PATIENCE_SECONDS: Final = 300
-DRAW: Final = "from PIL import Image; Image.effect_noise((64, 64), 60).save('/tmp/image.png')"
+HAS_TORCH: Final = "from importlib.util import find_spec; print(find_spec('torch') is not None)"
+HASH_A_FACE: Final = "sha256sum /data/batches/batch-*/images/00000000.png"
 
 
 def say(text: str) -> None:
@@ -71,7 +72,7 @@ def documented_audit(engine: Docker | Buildah, image_hash: str, work: Path) -> l
     (work / file).write_text(engine.inside(service, *command.split()).stdout)
     (line,) = re.findall(r"^# +facechain (audit .+)$", text, re.MULTILINE)
     line = line.replace("HASH", image_hash).replace("http://127.0.0.1:7441", engine.api("validator1"))
-    return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--json"]
+    return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--regenerate", "--json"]
 
 
 def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
@@ -79,24 +80,24 @@ def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     for name in NODES:
         wait_for(f"the health check of {name}", lambda name=name: engine.is_healthy(name))
     version = engine.inside("validator1", "facechain", "--version").stdout.split()[-1]
-    say("submitting an image")
-    engine.inside("producer", "python3", "-c", DRAW)
-    image_hash = engine.inside("producer", "sha256sum", "/tmp/image.png").stdout.split()[0]
-    submit = ("submit", "--batch", "/tmp/image.png", "--key", "producer", "--wait", "1")
-    engine.inside("producer", "facechain", *submit)
+    require(engine.inside("producer", "python3", "-c", HAS_TORCH).stdout.strip() == "False", "it has PyTorch")
+    wait_for("two batches of faces", lambda: "batch-000002: 24 images" in engine.log("faces"))
+    say(f"the producer's log:\n{engine.log('faces')}")
+    image_hash = engine.inside("faces", "sh", "-c", HASH_A_FACE).stdout.split()[0]
     command = documented_audit(engine, image_hash, work)
     variables = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
     variables |= {"FACECHAIN_DATA_DIR": str(work / "auditor"), "NO_PROXY": "*"}
     show = ("facechain", "checkpoint", "show")
     wait_for("the witness", lambda: not engine.inside("validator1", *show, check=False).returncode)
     wait_for("the audit", lambda: not run(*command, check=False, cwd=work, env=variables).returncode)
-    result = json.loads(run(*command, cwd=work, env=variables).stdout)["result"]
-    require(result == "verified", f"the audit ended with {result}")
+    answer = json.loads(run(*command, cwd=work, env=variables).stdout)
+    result, is_regenerated = answer["result"], answer["regenerated"]
+    require(result == "verified" and is_regenerated, f"the audit ended with {answer}")
     for name in NODES:
         require(f"advertising {name}:7440 as" in engine.log(name), f"{name} did not advertise its name")
-    codes = {name: engine.stop(name) for name in ("witness", *NODES)}
+    codes = {name: engine.stop(name) for name in ("faces", "witness", *NODES)}
     require(not any(codes.values()), f"not all services stopped cleanly: {codes}")
-    return {"version": version, "audit": result, "services": len(codes)}
+    return {"version": version, "audit": result, "regenerated": is_regenerated, "services": len(codes)}
 
 
 def main() -> int:
@@ -123,7 +124,7 @@ def main() -> int:
         engine = (
             Docker(compose, work, stack) if name == "docker" else Buildah(compose, work, stack, base=base)
         )
-        say(f"building the image with {name}")
+        say(f"building the images with {name}")
         engine.build({"PIP_ARGS": options.pip_args, "FACECHAIN_BUILD_VERSION": version})
         found = check_network(engine, work)
     require(found["version"] == version, f"the image has the version {found['version']}, not {version}")

@@ -1,4 +1,4 @@
-"""Two ways to build the validator image and run the services of a compose file: Docker, and buildah without a daemon."""
+"""Two ways to build the images and run the services of a compose file: Docker, and buildah without a daemon."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 DOCKER: Final = ROOT / "docker"
-IMAGE: Final = "facechain-check:validator"
+REPOSITORY: Final = "facechain-check"
+TARGETS: Final = ("validator", "generator")
 API_PORT: Final = 7441
 STOP_SECONDS: Final = 30
 CERTIFICATES: Final = "/etc/ssl/certs/ca-certificates.crt"
@@ -36,9 +37,22 @@ def show(*command: object) -> None:
     subprocess.run(list(map(str, command)), stdout=sys.stderr, check=True)
 
 
-def build_options(arguments: Mapping[str, str]) -> list[object]:
+def target_of(service: Mapping[str, Any]) -> str:
+    return service["image"].partition(":")[2]
+
+
+def build_options(target: str, arguments: Mapping[str, str]) -> list[object]:
     named = [f"--build-arg={name}={value}" for name, value in arguments.items()]
-    return [*named, "--file", DOCKER / "Dockerfile", "--target", "validator", "--tag", IMAGE, ROOT]
+    return [
+        *named,
+        "--file",
+        DOCKER / "Dockerfile",
+        "--target",
+        target,
+        "--tag",
+        f"{REPOSITORY}:{target}",
+        ROOT,
+    ]
 
 
 class Docker:
@@ -51,7 +65,7 @@ class Docker:
         services = json.loads(json.dumps(compose["services"]))
         for service in services.values():
             service.pop("build", None)
-            service["image"] = IMAGE
+            service["image"] = f"{REPOSITORY}:{target_of(service)}"
             service["ports"] = [f"127.0.0.1::{API_PORT}" for _ in service.get("ports", ())]
         file = work / "compose.json"
         file.write_text(json.dumps({"services": services, "volumes": compose["volumes"]}))
@@ -60,7 +74,8 @@ class Docker:
         self._stack = stack
 
     def build(self, arguments: Mapping[str, str]) -> None:
-        show("docker", "build", *build_options(arguments))
+        for target in TARGETS:
+            show("docker", "build", *build_options(target, arguments))
 
     def up(self) -> None:
         self._stack.callback(run, *self._compose, "down", "--volumes", check=False)
@@ -91,7 +106,7 @@ class Buildah:
     """Builds on a Debian base from debootstrap, and runs each service as process 1 in namespaces of its own.
 
     Users, commands, variables, volumes, health checks and dropped privileges are those of the image and the
-    compose file. The services share one root file system, a hosts file stands in for Docker's DNS, and nothing
+    compose file. Services of one image share its files, a hosts file stands in for Docker's DNS, and nothing
     is restarted. The services are on a bridge that has no route to this machine's network.
     """
 
@@ -125,6 +140,11 @@ class Buildah:
         variables = ("PATH=/usr/sbin:/usr/bin", "LANG=C.UTF-8", f"PIP_CERT={CERTIFICATES}")
         run(*self._buildah, "config", *(f"--env={variable}" for variable in variables), base)
         run(*self._buildah, "commit", "--rm", "--format=docker", base, "debian-python")
+        self._roots = {target: self._build_image(target, arguments) for target in TARGETS}
+
+    def _build_image(self, target: str, arguments: Mapping[str, str]) -> Path:
+        """Build one image and return its mounted root. All images have the same user, variables and commands."""
+        image = f"{REPOSITORY}:{target}"
         show(
             *(
                 *self._buildah,
@@ -133,17 +153,18 @@ class Buildah:
                 "--format=docker",
             ),  # the format keeps the health check
             f"--ignorefile={DOCKER / 'Dockerfile.dockerignore'}",
-            *build_options({**arguments, "PYTHON_IMAGE": "localhost/debian-python"}),
+            *build_options(target, {**arguments, "PYTHON_IMAGE": "localhost/debian-python"}),
         )
-        described = json.loads(run(*self._buildah, "inspect", "--type=image", IMAGE).stdout)
+        described = json.loads(run(*self._buildah, "inspect", "--type=image", image).stdout)
         self._image = described["Docker"]["config"]
-        container = run(*self._buildah, "from", IMAGE).stdout.strip()
-        self._root = Path(run(*self._buildah, "mount", container).stdout.strip())
+        container = run(*self._buildah, "from", image).stdout.strip()
+        return Path(run(*self._buildah, "mount", container).stdout.strip())
 
     def up(self) -> None:
         self._connect()
         names = "".join(f"{address} {name}\n" for name, address in self._addresses.items())
-        (self._root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
+        for root in self._roots.values():
+            (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
         for name, service in self._services.items():
             process = self._start(name, service)
             if service.get("restart") == "no" and process.wait():
@@ -194,13 +215,13 @@ class Buildah:
             run("ip", "-netns", _namespace(name), "-batch", "-", input=own)
 
     def _start(self, name: str, service: Mapping[str, Any]) -> subprocess.Popen[bytes]:
-        root = self._root
+        root = self._roots[target_of(service)]
         mounts: list[tuple[object, ...]] = [
             ("--bind", "-o", "ro" if service.get("read_only") else "rw", root, root),
             ("-t", "proc", "proc", root / "proc"),
             ("-t", "tmpfs", "dev", root / "dev"),
             *(("-t", "tmpfs", "tmp", f"{root}{path}") for path in service.get("tmpfs", ["/tmp"])),
-            *map(self._volume, service["volumes"]),
+            *(self._volume(root, volume) for volume in service["volumes"]),
         ]
         steps = [("mount", *words) for words in mounts]
         steps += [
@@ -223,10 +244,10 @@ class Buildah:
         self._processes[name] = process
         return process
 
-    def _volume(self, volume: str) -> tuple[object, ...]:
+    def _volume(self, root: Path, volume: str) -> tuple[object, ...]:
         """Create both ends of a volume such as `name:/data` or `./file:/path:ro`, and return the words for `mount`."""
         name, path, *options = volume.split(":")
-        source, target = self._work / "volumes" / name, Path(f"{self._root}{path}")
+        source, target = self._work / "volumes" / name, Path(f"{root}{path}")
         if name.startswith("."):
             source = DOCKER / name
             target.touch()

@@ -87,7 +87,7 @@ def test_producer_mines_with_the_key_that_is_handed_to_it(compose: dict[str, Any
     founder = compose["services"]["found"]
     assert tuple(founder["command"][2:]) == NODES
     assert compose["services"]["producer"]["environment"]["FACECHAIN_NODE_MINING_KEY"] == "producer"
-    assert compose["services"]["producer"]["image"] == "facechain:producer"
+    assert compose["services"]["producer"]["image"] == "facechain:generator"
 
 
 def found(network: Path, nodes: Path) -> str:
@@ -110,12 +110,17 @@ def test_founding_twice_keeps_the_network(tmp_path: Path) -> None:
     for name in NODES:
         assert read_genesis(nodes / name / "genesis.json") == first
     keys = {path.relative_to(nodes) for path in nodes.glob("*/keys/*")}
-    assert keys == {Path("producer/keys/producer.pem"), Path("witness/keys/admin.pem")}
+    assert keys == {
+        Path("producer/keys/producer.pem"),
+        Path("witness/keys/admin.pem"),
+        Path("faces/keys/faces.pem"),
+    }
     assert all((nodes / key).stat().st_mode & 0o777 == 0o600 for key in keys)
     tokens = [load_or_create_token(nodes / name / "api-token") for name in (NODES[0], "witness")]
     assert tokens[0] == tokens[1]
+    assert (nodes / "faces/api-token").read_text() == (nodes / "producer/api-token").read_text()
     submitters = {grant.subject for grant in first.grants if grant.role is Role.SUBMITTER}
-    assert {Tokens(nodes / name / "tokens").signer(f"Bearer {shown}").public for name in NODES} == submitters
+    assert {Tokens(nodes / name / "tokens").signer(f"Bearer {shown}").public for name in NODES} < submitters
     with WarmNodeProcess(nodes / NODES[0], network / "genesis.json") as node:
         request = Request(
             f"{node.api}/v1/marked-images?model=trial&watermark=false",
@@ -133,6 +138,16 @@ def test_the_witness_has_a_command_that_is_understood(compose: dict[str, Any]) -
     command = COMMANDS[group]
     witness = load(command).commands[name]
     assert witness.make_context(name, options).params["every"] == 4
+
+
+def test_compose_and_systemd_start_a_producer_with_limits(compose: dict[str, Any]) -> None:
+    service, produce = compose["services"]["faces"], load(COMMANDS["produce"])
+    options = produce.make_context("produce", service["command"][1:]).params
+    assert (options["batches"], options["keep"], options["key"]) == (100, 3, "faces")
+    assert (service["image"], service["restart"]) == ("facechain:generator", "on-failure")
+    (line,) = re.findall(r"ExecStart=\S+ produce (.+)", (DOCKER / "facechain-producer.service").read_text())
+    options = produce.make_context("produce", line.split()).params
+    assert (options["every"], options["keep"]) == ("1h", 24)
 
 
 def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) -> None:

@@ -100,6 +100,25 @@ def test_up_status_down(root: Path) -> None:
         assert "facechain testnet up" in error_line(gone)
 
 
+def test_produce_fills_the_explorer_and_ends_with_the_network(root: Path) -> None:
+    up = run_testnet("up", "--nodes", "1", "--produce", "--keep", "--json", root=root)
+    assert up.returncode == 0, up.stderr
+    assert (up.stderr.count("export "), "curl" in up.stderr, "until there are 2,400" in up.stderr) == (
+        1,
+        False,
+        True,
+    )
+    made = json.loads(up.stdout)
+    log = Path(made["producer_log"])
+    wait_until(lambda: "24 images" in log.read_text(), seconds=UP_SECONDS, what="the first batch")
+    with urllib.request.urlopen(f"{made['nodes'][0]['api']}/gallery") as answer:
+        page = answer.read().decode()
+    assert "24 images from portraits" in page
+    assert '<img class="face' in page
+    assert run_testnet("down", root=root).returncode == 0
+    assert (root.exists(), processes_of(root)) == (False, [])
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["ctrl-c", "sigterm"])
 def test_the_foreground_ends_with_everything_it_made(root: Path, number: signal.Signals) -> None:
     with subprocess.Popen(

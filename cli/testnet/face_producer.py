@@ -1,0 +1,49 @@
+"""Describes the producer that `testnet up --produce` runs beside the first node.
+
+It has a key and a data directory of its own, so that it never competes with the user for a sequence number.
+"""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+from typing import Final
+
+from ..errors import EXTRAS, RefusedError
+from .state_file import NetworkRecord
+
+FACES_KEY: Final = "faces"
+COUNT: Final = 24
+EVERY_SECONDS: Final = 15
+BATCHES: Final = 100
+"""It stops here, so that a forgotten network fills no disk."""
+
+
+def check_installed() -> None:
+    """Raise an error that names the missing package, unless this installation can produce portraits."""
+    for name, extra in EXTRAS.items():
+        if extra == "generate" and find_spec(name) is None:
+            raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+    if find_spec("onnxruntime") is None:
+        raise RefusedError(
+            "--produce needs ONNX Runtime, which is not installed", advice="leave out --produce"
+        )
+
+
+def producer_arguments(record: NetworkRecord, api: str) -> list[str]:
+    """Return the arguments of the producer's `facechain` command."""
+    root = record.producer_dir.root
+    return [
+        *(
+            "produce",
+            "--generator",
+            "portraits",
+            "--count",
+            str(COUNT),
+            "--per-person",
+            "3",
+            "--clusters",
+            "4",
+        ),
+        *("--every", f"{EVERY_SECONDS}s", "--batches", str(BATCHES), "--keep", "3"),
+        *("--out", str(root / "batches"), "--key", FACES_KEY, "--data-dir", str(root), "--api", api),
+    ]
