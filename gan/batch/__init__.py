@@ -7,7 +7,7 @@ images, so the release filter (`release_filter`, `face_recognition_filter`) reje
 too similar to a training face. Its threshold is calibrated on held-out people.
 
 The remaining images are clustered, optionally watermarked, encoded as PNG and hashed. `folder` writes them
-with the records that go on the chain, `provenance` adds a stage record for each step, `data_card` makes the folder a data
+with the records that go on the chain, `provenance` adds a stage record for each step, `data_set` makes the folder a data
 set, and `imagestore` can copy the files to a folder or bucket. Meanwhile the pixels wait in `image_spool`.
 
 Every generated image keeps its generator index, so anyone with the generator and the seed can render it again.

@@ -29,7 +29,7 @@ from ..data.datasets import Pixels
 from ..data.face_framing import SAMPLE_IMAGES
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, find_label, recorded_terms, terms_of, training_record
-from .data_card import write_data_set
+from .data_set import write_data_set
 from .description import open_renderer
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
@@ -225,15 +225,18 @@ class _Job:
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
         columns = annotate(folder)
-        write_data_set(
+        final_facts = write_data_set(
             folder,
             encoded,
             labels=labels,
             options=options,
             training=training,
-            declared=self.declared,
+            source=self.loaded,
+            facts=facts,
             predicted=columns if isinstance(columns, dict) else {},
         )
+        if final_facts != facts:  # `annotate` reads the records, and its columns then change a stage
+            write_records(folder, encoded, labels=labels, facts=final_facts)
         return ProducedBatch(
             path=folder,
             count=len(selection.indices),
@@ -296,8 +299,14 @@ class _Job:
             model=options.model_statement or find_label(stages, StageType.TRAINING),
             clustering=find_label(stages, StageType.CLUSTERING),
             filter=find_label(stages, StageType.FILTER),
-            store=self.store.url if self.store is not None else None,
+            store=None if self.store is None else _shareable(self.store.url),
         )
+
+
+def _shareable(url: str) -> str | None:
+    """Return an image store's URL, or None for a path of this machine, which often has the user's name."""
+    protocol, separator, _ = url.partition("://")
+    return url if separator and protocol not in {"file", "local"} else None
 
 
 def _cluster(images: Pixels | ImageSpool, options: ProduceOptions) -> Clustering:

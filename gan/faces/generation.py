@@ -11,7 +11,6 @@ PyTorch is imported only for a generator that needs it, and not for one in an ON
 from __future__ import annotations
 
 import hashlib
-import io
 import itertools
 import time
 from collections import deque
@@ -21,10 +20,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from PIL import Image
-
 from ...consensus.latent_vectors import MAX_INDEX
+from ...media.dataset.people import portrait_columns
+from ...media.dataset.table import FILE_NAME, METADATA_FILE, write_metadata
 from ...media.files.atomic_write import write_atomically
+from ...media.pixels.png_encoding import PNG_COMPRESSION as PNG_COMPRESSION  # noqa: PLC0414 - released under this path
+from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - same
 from ...media.system.resources import spare_memory_bytes, usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import ConfigError, check_range
@@ -32,7 +33,6 @@ from ..json_files import canonical_json
 from ..model.latents import latent_batch
 from ..provenance_records import STAGE_FILE
 from .call_memory import calls_that_fit, measure_call
-from .metadata_table import FILE_NAME, METADATA_FILE, requested_columns, write_metadata
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
 from .portrait_options import PortraitOptions, portrait_codes
 
@@ -54,7 +54,6 @@ GENERATION_THREADS = 1
 
 With more, PyTorch splits its sums among them, and the pixels would depend on the number of cores.
 """
-PNG_COMPRESSION = 6
 PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
 MANIFEST_FILE = "manifest.json"
@@ -116,6 +115,7 @@ class Renderer:
     ) -> None:
         check_range("the micro-batch size", micro_batch, 1, MAX_MICRO_BATCH)
         self.seed = seed
+        self.digest = loaded.digest
         self.micro_batch = micro_batch
         self.portraits = portrait_options_for(loaded, portraits)
         self._dimension = loaded.latent_dimension
@@ -245,13 +245,6 @@ def quantize(images: torch.Tensor) -> Pixels:
     return result
 
 
-def encode_png(pixels: Pixels) -> bytes:
-    """Encode a uint8 image (H, W, 3) as PNG. The same pixels give the same bytes with the same zlib."""
-    buffer = io.BytesIO()
-    Image.fromarray(pixels).save(buffer, format="PNG", compress_level=PNG_COMPRESSION)
-    return buffer.getvalue()
-
-
 def image_name(index: int) -> str:
     """Return the file name of the generated image number `index`: the zero-padded number, then `.png`."""
     return f"{index:0{NAME_DIGITS}d}.png"
@@ -303,7 +296,10 @@ def write_images(
         write_metadata(
             out,
             (
-                {FILE_NAME: image_name(i), **requested_columns(renderer.seed, i, renderer.portraits)}
+                {
+                    FILE_NAME: image_name(i),
+                    **portrait_columns(renderer.seed, i, renderer.portraits, renderer.digest.hex()),
+                }
                 for i in indices
             ),
         )

@@ -84,6 +84,11 @@ def committed_columns(details: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(name for name in names if isinstance(name, str)) if isinstance(names, list) else ()
 
 
+def without_digest(details: Iterable[tuple[str, str]]) -> tuple[tuple[str, str], ...]:
+    """Return a stage's details for a batch that is not published, which does not even name its labels."""
+    return tuple(item for item in details if item[0] not in {DIGEST_DETAIL, COLUMNS_DETAIL})
+
+
 def _row_hash(row: Mapping[str, object], columns: Sequence[str], salt: str) -> str:
     # pandas saves the integers of a column with gaps as floats.
     values = [

@@ -14,7 +14,7 @@ from urllib.parse import quote
 from .errors import CheckFailedError, NotFoundError, RefusedError
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep
-from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession
+from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession, NotANode
 from .responses import (
     Account,
     AnswerError,
@@ -335,6 +335,27 @@ class NodeApi(NodeSession):
             return await self._download(f"/v1/objects/{digest.hex()}")
         except NotFoundError:
             return None
+
+    async def image_objects(self, digests: Sequence[bytes]) -> list[bytes]:
+        """Download up to 256 image files by their file hashes, unverified. A file that the node lacks is empty.
+
+        The list may end early, but has at least one entry. Ask again for the rest.
+        """
+        from ...wire.length_prefixed_files import split_objects
+
+        try:
+            content = await self._request(
+                "POST", "/v1/objects/download", body=b"".join(digests), content_type=OCTETS, octets=True
+            )
+        except (
+            NodeRefused,
+            NotFoundError,
+            NotANode,
+        ):  # release 0.5.0 or earlier, or a proxy that allows only GET
+            content = b""
+        with _decoding("objects"):
+            files = split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
+        return files or [await self.image_object(digests[0]) or b""]
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
@@ -55,6 +55,7 @@ def make_draft(
     The batch is private if the folder declares it so, or if `private` or `sealed` (upload encrypted) is set.
     """
     from ....consensus.statement import seed_commitment
+    from ....media.dataset.label_digest import without_digest
     from ..batch.provenance_stages import mark_composite, mark_unpublished
     from .outbox import Draft
 
@@ -62,6 +63,8 @@ def make_draft(
     stages, model = folder.stages, folder.model
     if public and unpublished:
         stages, model = mark_unpublished(stages, model)
+    if unpublished or not public:
+        stages = tuple(replace(stage, details=without_digest(stage.details)) for stage in stages)
     models: tuple[tuple[int, str | None], ...] = folder.models
     if len(folder.composites) > 1:
         stages, flagged = mark_composite(stages, model, keep_original=True)

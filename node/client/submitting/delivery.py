@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.enums_and_permissions import Kind
@@ -140,13 +141,22 @@ class BatchDelivery:
                 error.advice = await advice_without_role(self._client, self._keys[0])
             raise
         finally:
-            await in_thread(self._group.keep_receipt, self._update_receipt().to_json())
+            await in_thread(self._save_receipt)
         if self.draft.sealed and self._objects.get("failed"):
             raise RefusedError(
                 f"{self._objects['failed']} of the encrypted files were not uploaded, so viewers cannot open "
                 f"them: {self._objects['skipped']}"
             )
         return self._update_receipt()
+
+    def _save_receipt(self) -> None:
+        """Save the receipt in the outbox, and name the registration in the batch's folder."""
+        from .folder_registration import note_registration
+
+        receipt = self._update_receipt()
+        self._group.keep_receipt(receipt.to_json())
+        folder = Path(self.draft.path) if self._folder is None else self._folder.path
+        self._warnings += note_registration(folder, self._group, receipt, self.genesis.name)
 
     def _prepare(self, genesis: Genesis) -> None:
         """Load the batch from the outbox, and split it into parts that each fit into one statement."""
@@ -291,7 +301,17 @@ class BatchDelivery:
         has_seed = (
             header.seed_commitment == ABSENT or batch.get("seed_commitment") == header.seed_commitment.hex()
         )
-        return has_seed and earlier.openness >= chosen.openness
+        return has_seed and earlier.openness >= chosen.openness and not await self._has_other_labels(batch)
+
+    async def _has_other_labels(self, batch: dict[str, Any]) -> bool:
+        """Return whether an earlier registration commits to other labels, so that this folder would fail its audit."""
+        from ....media.dataset.label_digest import DIGEST_DETAIL
+
+        own, clustering = self.draft.labels_digest, batch.get("clustering")
+        if own is None or not isinstance(clustering, str):
+            return False
+        stage = (await self._client.statement(bytes.fromhex(clustering))).content.get("payload")
+        return isinstance(stage, dict) and stage.get("details", {}).get(DIGEST_DETAIL, own) != own
 
     async def _ensure_submitted(
         self,

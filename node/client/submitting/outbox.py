@@ -114,6 +114,14 @@ class Draft:
         return Publication.of(public=self.public, model_details=details)
 
     @property
+    def labels_digest(self) -> str | None:
+        """The salted digest of the batch's labels, in hex, if a stage records one."""
+        from ....media.dataset.label_digest import DIGEST_DETAIL
+
+        details = (item for stage in self.stages if stage.label == self.clustering for item in stage.details)
+        return dict(details).get(DIGEST_DETAIL)
+
+    @property
     def is_list(self) -> bool:
         """Whether a program passed the images as a Python list instead of a folder.
 
@@ -240,6 +248,10 @@ class Outbox:
             # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
             # again.
             group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
+        labels = draft.labels_digest
+        if labels and group.exists and group.draft().labels_digest not in {labels, None}:
+            # The same images were produced again with other labels, which need a registration of their own.
+            group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
         if group.exists:
             return group
         group.path.parent.mkdir(parents=True, exist_ok=True)

@@ -1,0 +1,103 @@
+"""Makes a batch folder a data set: writes the table of its images, the hashes of its labels, and its card."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from ...consensus.base.hashing import HASH_BYTES, sha256, tagged_hash
+from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, write_card
+from ...media.dataset.label_digest import HASHES_FILE, LabelHashes
+from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
+from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, write_metadata
+from ..faces.generation import AnyGenerator, image_name
+from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
+from .folder import BatchFacts, EncodedImages
+from .image_folder import ImageFolder
+from .provenance import ProduceOptions
+
+
+@dataclass(frozen=True, slots=True)
+class Column:
+    """A label that does not follow from the chain: its meaning for the card, and its value for each image."""
+
+    meaning: str
+    values: Sequence[object]
+
+
+def write_data_set(
+    folder: Path,
+    encoded: EncodedImages,
+    *,
+    labels: Sequence[int],
+    facts: BatchFacts,
+    options: ProduceOptions,
+    training: StageRecord | None,
+    source: AnyGenerator | ImageFolder,
+    predicted: Mapping[str, Sequence[object]],
+) -> BatchFacts:
+    """Write the table and the card into a batch folder, and return `facts` with the digest of the labels.
+
+    `labels` has each image's cluster, `training` describes the model, and `predicted` has a classifier's columns.
+    """
+    images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
+    columns = _declared_columns(source, encoded, options) if isinstance(source, ImageFolder) else {}
+    if PERSON in columns and PERSON_ID not in columns:
+        ids = [None if name is None else person_id(images_hash, name) for name in columns[PERSON].values]
+        columns[PERSON_ID] = Column(PERSON_ID_COLUMN[PERSON_ID], ids)
+    for name, values in predicted.items():
+        columns[name] = Column("predicted by a classifier, so it may be wrong.", values)
+
+    def rows() -> Iterator[dict[str, object]]:
+        for place, index in enumerate(encoded.indices):
+            row: dict[str, object] = {FILE_NAME: f"{IMAGES}/{image_name(index)}", CLUSTER: labels[place]}
+            if options.portraits is not None and not isinstance(source, ImageFolder):
+                row |= portrait_columns(options.seed, index, options.portraits, source.digest.hex())
+            yield row | {name: column.values[place] for name, column in columns.items()}
+
+    write_metadata(folder, rows())
+    card = DataCard(
+        title=f"{len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
+        images_hash=images_hash,
+        model=training,
+        terms=recorded_terms(facts.stages) or terms_of(training),
+        is_declared=is_declared,
+        columns={
+            CLUSTER: "its cluster, which the files in `clustering/` describe.",
+            **({} if options.portraits is None else PORTRAIT_COLUMNS),
+            **{name: column.meaning for name, column in columns.items()},
+        },
+    )
+    write_card(folder, card)
+    if not (columns and options.public):
+        return facts
+    # The same seed should give the same batch, and anybody can repeat a classifier's predictions. But a folder's
+    # labels are the author's own, so their salt must not follow from a seed that is published for watermarks.
+    secret = secrets.token_bytes(HASH_BYTES) if is_declared and facts.seed is not None else options.seed
+    hashes = LabelHashes.of(
+        rows(), list(columns), tagged_hash("facechain/label-salt/v1", secret, images_hash)
+    )
+    (folder / HASHES_FILE).write_bytes(hashes.encode())
+    return _with_digest(facts, hashes)
+
+
+def _declared_columns(
+    source: ImageFolder, encoded: EncodedImages, options: ProduceOptions
+) -> dict[str, Column]:
+    """Return the labels of another program's images. A private batch omits their names, which often have prompts."""
+    if not options.public:
+        return {}
+    names = [source.names[index] for index in encoded.indices]
+    return {"source": Column("the name of the file from which it was taken.", names)}
+
+
+def _with_digest(facts: BatchFacts, hashes: LabelHashes) -> BatchFacts:
+    stages = (
+        replace(stage, details=make_details(dict(stage.details) | hashes.details()))
+        if stage.label == facts.clustering
+        else stage
+        for stage in facts.stages
+    )
+    return replace(facts, stages=tuple(stages))

@@ -1,0 +1,93 @@
+"""Writes the files that describe a fetched batch: its registration, its table and its card."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.model_terms import has_declared_origin, registered_terms
+from ....media.dataset.card import PORTRAIT_COLUMNS, DataCard, add_registration, write_card
+from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
+from ....media.dataset.table import CLUSTER, FILE_NAME, IMAGES, image_stem, read_metadata, write_metadata
+from ....media.files.temporary import is_temporary
+from ..auditing.batch_labels import ChainLabels
+from ..base.errors import RefusedError
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+
+
+def registration_of(batch: RegisteredBatch) -> FolderRegistration:
+    """Return what a folder says about a verified batch."""
+    provenance = batch.provenance
+    terms = dict.fromkeys(filter(None, (registered_terms(part.provenance) for part in batch.parts)))
+    return FolderRegistration(
+        network_id=provenance.network_id,
+        network_name=provenance.network_name,
+        author=provenance.author,
+        batch=batch.id,
+        parts=tuple(part.id for part in batch.parts),
+        terms="; ".join(terms) or None,
+    )
+
+
+def claim_folder(folder: Path, registration: FolderRegistration) -> None:
+    """Prepare a new or empty folder, or one into which this batch was fetched before. Refuse any other."""
+    folder.mkdir(parents=True, exist_ok=True)
+    named = read_registration(folder)
+    is_same = named is not None and (named.network_id, named.batch) == (
+        registration.network_id,
+        registration.batch,
+    )
+    is_continued = is_same and not (folder / "batch.json").exists()
+    if not is_continued and not all(is_temporary(path.name) for path in folder.iterdir()):
+        raise RefusedError(
+            f"{folder} is not empty, and this batch was not fetched into it", advice="choose another folder"
+        )
+    write_registration(folder, registration)
+    (folder / IMAGES).mkdir(exist_ok=True)
+
+
+def write_data_set(
+    folder: Path, batch: RegisteredBatch, images: Sequence[BatchMember], names: Mapping[str, str]
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Write the table and the card for those images that have a file in `names`, keeping columns that a user added.
+
+    Return the labels that came from the chain, and the registered labels that the table lacks.
+    """
+    chain, derived, added = ChainLabels(batch), dict[str, object](), dict[str, object]()
+    earlier = {image_stem(row): row for row in read_metadata(folder)}
+
+    def rows() -> Iterator[dict[str, object]]:
+        for image in images:
+            if image.stem in names:
+                labels = chain.of(image)
+                row = {FILE_NAME: f"{IMAGES}/{names[image.stem]}", **labels}
+                others = {
+                    name: value for name, value in earlier.get(image.stem, {}).items() if name not in row
+                }
+                derived.update(labels)
+                added.update(others)
+                yield row | others
+
+    write_metadata(folder, rows())
+    missing = tuple(name for name in chain.committed if name not in added)
+    provenance, registration = batch.provenance, registration_of(batch)
+    meanings = {CLUSTER: "its cluster.", **PORTRAIT_COLUMNS}
+    kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
+    card = DataCard(
+        title=f"{len(names):,} images, registered as {kinds}",
+        images_hash=batch.id,
+        model=None if provenance.model is None else provenance.model.stage,
+        terms=registration.terms,
+        is_declared=has_declared_origin(provenance),
+        columns={name: meanings[name] for name in derived},
+        suffixes=tuple(sorted({name[name.rindex(".") :] for name in names.values()})),
+        notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)
+        if missing
+        else (),
+    )
+    write_card(folder, card)
+    add_registration(folder, registration, is_published=True, is_generated=provenance.header.micro_batch > 0)
+    return tuple(derived), missing

@@ -1,0 +1,152 @@
+"""Fills the `images/` of a fetched folder, and lets in only files that match their records.
+
+The files are the only state of a fetch. Each is written atomically and checked again by the next run, so a stop at
+any moment loses nothing.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import nullcontext
+from enum import Enum, auto
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ....media.files.atomic_write import Durability, write_file
+from ....media.files.bounded_read import read_file
+from ....media.formats.identification import IMAGE_SUFFIXES, JPEG, MAX_FILE_BYTES, format_of
+from ....media.pixels.frames import is_large
+from ....media.pixels.pixel_hashing import (
+    ImageRejected,
+    Pixels,
+    decode_image,
+    file_hash,
+    is_known_by_file,
+    pixel_hash,
+)
+from ....media.pixels.png_batch_decoder import decode_png_batch
+from ....media.portraits.recipe import names_portraits
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember
+
+_LARGE_IMAGE: Final = threading.Lock()
+"""Lets one thread at a time decode a large image, which may take 800 MB."""
+
+
+class Origin(Enum):
+    """Where a file came from."""
+
+    KEPT = auto()
+    DOWNLOADED = auto()
+    GENERATED = auto()
+
+
+class Match(Enum):
+    """Which hashes of its record a file has."""
+
+    BOTH = auto()
+    PIXELS = auto()
+    FILE = auto()
+    """The file is the registered one, and its pixels depend on a decoder that this machine lacks."""
+
+
+class ImageFiles:
+    """The image files of a folder, and what became of each image so far. Threads may share it."""
+
+    def __init__(self, folder: Path, on_count: Callable[[int], object]) -> None:
+        """List the files in `folder`. `on_count` is called with the number of finished images."""
+        self._folder = folder
+        self._on_count = on_count
+        self._lock = threading.Lock()
+        self.earlier = {
+            path.stem: path.name
+            for path in folder.iterdir()
+            if path.suffix in IMAGE_SUFFIXES and path.is_file()
+        }
+        """The files that were there before this run. Like the other collections, it goes by the name without suffix."""
+        self.saved: dict[str, str] = {}
+        self.counts: Counter[Origin | Match] = Counter()
+        self.failed: dict[str, str] = {}
+        """Why an image's registration is false."""
+        self.rejected: set[str] = set()
+        """The images for which the node sent another file than the registered one."""
+
+    def lacking(self, images: Sequence[BatchMember]) -> list[BatchMember]:
+        """Return those of the images that are still to be fetched."""
+        return [image for image in images if image.stem not in self.saved and image.stem not in self.failed]
+
+    def keep(self, images: Sequence[BatchMember]) -> None:
+        """Accept those files of an earlier run that are intact."""
+        for image in images:
+            name = self.earlier[image.stem]
+            data = read_file(f"{self._folder}/{name}", MAX_FILE_BYTES)
+            if (
+                match := _match(image, data, None, is_same_file=file_hash(data) == image.record.file_hash)
+            ) is not None:
+                self._count(image, name, Origin.KEPT, match)
+
+    def add_downloads(self, images: Sequence[BatchMember], files: Sequence[bytes]) -> None:
+        """Check and save the files that a node sent. An empty file is one that it lacks."""
+        genuine = []
+        for image, data in zip(images, files, strict=True):
+            if data and file_hash(data) == image.record.file_hash:
+                genuine.append((image, data))
+            elif data:
+                self.rejected.add(image.stem)
+        hashes = dict(_hash_plain_pngs([data for _, data in genuine]))
+        for position, (image, data) in enumerate(genuine):
+            if (match := _match(image, data, hashes.get(position), is_same_file=True)) is None:
+                self.failed[image.stem] = "the registered file does not have the registered pixels"
+            else:
+                self._save(image, data, Origin.DOWNLOADED, match)
+
+    def add_generated(self, image: BatchMember, pixels: bytes, data: bytes) -> None:
+        """Save a generated image, if its pixel hash `pixels` is the registered one."""
+        if pixels != image.record.pixel_hash:
+            self.failed[image.stem] = "the registered model does not give this image"
+        else:
+            match = Match.BOTH if file_hash(data) == image.record.file_hash else Match.PIXELS
+            self._save(image, data, Origin.GENERATED, match)
+
+    def remove(self, image: BatchMember) -> None:
+        """Delete the file of an earlier run."""
+        (self._folder / self.earlier[image.stem]).unlink(missing_ok=True)
+
+    def _save(self, image: BatchMember, data: bytes, origin: Origin, match: Match) -> None:
+        found = format_of(data) or JPEG
+        name = f"{image.stem}.{'jpg' if found is JPEG else found.name.lower()}"
+        write_file(f"{self._folder}/{name}", data, durability=Durability.NONE)
+        self._count(image, name, origin, match)
+
+    def _count(self, image: BatchMember, name: str, origin: Origin, match: Match) -> None:
+        with self._lock:
+            self.saved[image.stem] = name
+            self.counts[origin] += 1
+            self.counts[match] += 1
+            self._on_count(len(self.saved))
+
+
+def _hash_plain_pngs(files: Sequence[bytes]) -> Iterator[tuple[int, bytes]]:
+    """Yield the position and the pixel hash of each file that the bulk decoder supports."""
+    for positions, images in decode_png_batch(files):
+        yield from zip(positions, (pixel_hash(Pixels.from_array(samples)) for samples in images), strict=True)
+
+
+def _match(image: BatchMember, data: bytes, pixels: bytes | None, *, is_same_file: bool) -> Match | None:
+    """Compare a file with an image's record. `pixels` is the file's pixel hash, if that is known."""
+    try:
+        if pixels is None:
+            with _LARGE_IMAGE if is_large(data) else nullcontext():
+                pixels = pixel_hash(decode_image(data))
+    except ImageRejected as error:
+        if error.code != "image-library":
+            return None
+    if pixels == image.record.pixel_hash:
+        return Match.BOTH if is_same_file else Match.PIXELS
+    # Generated batches are lossless. There, a lossy file could be a photograph under a portrait's pixel hash.
+    provenance = image.part.provenance
+    is_generated = provenance.header.micro_batch > 0 or names_portraits(provenance)
+    return Match.FILE if is_same_file and not is_generated and is_known_by_file(data) else None

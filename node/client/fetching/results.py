@@ -1,0 +1,74 @@
+"""Defines the result of fetching a batch."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Any
+
+from ....consensus.audit.combine_registrations import Result
+from ..base.errors import ExitCode
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FetchedBatch:
+    """What `fetch` put into a folder. Images are named as in `images/`, without a suffix."""
+
+    path: Path
+    batch: bytes
+    network_id: bytes
+    author: bytes
+    author_name: str | None
+    model: str | None
+    terms: str | None
+    registration: Result
+    """Whether the batch's registration is `verified`, `withdrawn` or `disputed`."""
+    registered: int
+    """The number of images on the chain."""
+    downloaded: int
+    generated: int
+    """The number of portraits that were generated from the seed, because the node did not send them."""
+    kept: int
+    """The number of intact files of an earlier run."""
+    matched_by_pixels: int
+    """The number of files that have the registered pixels in other bytes."""
+    matched_by_file: int
+    """The number of registered lossy files from which this machine does not decode the registered pixels."""
+    withdrawn: tuple[str, ...]
+    erased: tuple[str, ...]
+    missing: tuple[str, ...]
+    """The images that could be neither downloaded nor generated."""
+    failed: Mapping[str, str]
+    """The images that were not saved because they failed a check, each with the reason."""
+    labels: tuple[str, ...]
+    """The columns of `metadata.jsonl` that follow from the chain."""
+    missing_labels: tuple[str, ...]
+    """The registered columns that only the author has."""
+    warnings: tuple[str, ...]
+
+    @property
+    def images(self) -> int:
+        """The number of the batch's images that are in the folder."""
+        return self.downloaded + self.generated + self.kept
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the registration stands, and the folder has every image that is neither withdrawn nor erased."""
+        return self.exit_code is ExitCode.OK
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of `facechain fetch`."""
+        if self.failed:
+            return ExitCode.FAILED
+        if self.registration is Result.VERIFIED and (self.missing or not self.images):
+            return ExitCode.NOT_FOUND
+        return self.registration.exit_code
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the result as `facechain fetch --json` prints it."""
+        content = {
+            name: value.hex() if isinstance(value, bytes) else value for name, value in asdict(self).items()
+        }
+        return {"complete": self.is_complete, "images": self.images, **content, "path": str(self.path)}
