@@ -13,6 +13,7 @@ from typing import Any, Final
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement
+from ...consensus.audit.model_terms import registered_terms
 from ...consensus.audit.not_found_reliability import Search
 from ...media.pixels.pixel_hashing import ImageRejected, Pixels
 from ...media.verdict.examine_image import examine_image
@@ -64,6 +65,7 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
         "verdict": Verdict("unreadable"),
         "judgement": None,
         "reasons": [],
+        "terms": None,
         "matched": "",
         "match": None,
         "claims": [],
@@ -74,6 +76,8 @@ def audit_view(snapshot: ChainSnapshot, upload: Upload, lookup: Lookup | None) -
     judgement, match = lookup.judgement, lookup.match
     view |= {"verdict": Verdict(judgement.result.value), "judgement": judgement, "match": match}
     view |= {"reasons": reasons_view(judgement.reasons)}
+    if judgement.primary is not None and judgement.primary.story is not None:
+        view["terms"] = registered_terms(judgement.primary.story)
     claims = _claims(snapshot, judgement)
     if match is not None:
         view |= {"matched": "look", "change": match.change, "threshold": match.threshold}

@@ -54,7 +54,7 @@ class PartLabels:
         self._attributes: dict[str, Column] = {}
         self.recipe: PortraitRecipe | None = None
         """The published seed and options. None for a private batch, and for images that are not portraits."""
-        details = _generation_details(snapshot, statement.id)
+        details = generation_details(provenance_view(snapshot, statement.id))
         if payload.seed is not None and DECLARED_ORIGIN not in details.items():
             with suppress(ConfigError):
                 self.recipe = PortraitRecipe(seed=payload.seed, options=PortraitOptions.from_details(details))
@@ -109,8 +109,9 @@ def _table(rows: Iterable[Mapping[str, str]]) -> dict[str, Column]:
     return {name: np.array([_POSITIONS[name][row[name]] for row in listed], np.uint8) for name in listed[0]}
 
 
-def _generation_details(snapshot: ChainSnapshot, batch: bytes) -> Mapping[str, str]:
-    steps = provenance_view(snapshot, batch)["steps"]
+def generation_details(trail: Mapping[str, Any]) -> Mapping[str, str]:
+    """Return the details of the generation stage in a batch's provenance. They are empty if it has none."""
+    steps = trail["steps"]
     return next((step["details"] for step in steps if step["step"] == StageType.GENERATION.label), {})
 
 

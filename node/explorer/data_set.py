@@ -19,6 +19,7 @@ from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import read_uint
 from ..api.views.batch_parts import group_parts
 from ..api.views.image_registrations import stage_summary
+from ..api.views.provenance import provenance_view
 from ..index.chain_index import Place
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .image_grid import Page, add_revocation_status, face_view
@@ -174,6 +175,7 @@ def data_set_view(
         "is_whole": is_whole,
         "parts": [part.id.hex() for _, part in found],
         "model": model,
+        "trail": provenance_view(snapshot, statement_id),
         "filter": stage_summary(snapshot, header.filter),
         "publication": snapshot.files.publication_at(snapshot.chain, stored[0]).value,
         "is_provable": all(labels.of(snapshot, part).is_provable for _, part in found),

@@ -14,10 +14,11 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import describe_review
-from ...consensus.audit.model_terms import model_terms
+from ...consensus.audit.model_terms import image_terms, model_terms
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
+from .batch_labels import generation_details
 from .glossary import TERMS
 
 if TYPE_CHECKING:
@@ -39,6 +40,11 @@ def terms_of_use(stage: object) -> str | None:
     if isinstance(stage, Mapping) and "details" in stage:
         return model_terms(stage["artifact"], stage["details"])
     return None
+
+
+def batch_terms(model: object, trail: Mapping[str, Any]) -> str | None:
+    """Return the terms of use of a batch's images, from the model that it names and the rest of its provenance."""
+    return image_terms(terms_of_use(model), generation_details(trail))
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:
@@ -104,7 +110,7 @@ def environment() -> Environment:
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )
-    made.globals.update(static_version=static_version(), terms=TERMS)
+    made.globals.update(static_version=static_version(), terms=TERMS, batch_terms=batch_terms)
     return made
 
 

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
 from facechain.media.portraits.labels import requested_columns
@@ -111,6 +112,15 @@ async def test_proving_command_names_the_file_that_the_page_shows(tmp_path: Path
         assert (
             commands(await served.page(f"/image/{record.pixel_hash.hex()}"))[0][2] == record.file_hash.hex()
         )
+
+
+async def test_terms_of_the_generator_come_before_those_of_the_named_model() -> None:
+    async with serve() as served:
+        (batch,) = await register_portraits(
+            served.node, [[400]], FOUR, checkpoint_sha256=min(CELEBA_GENERATORS)
+        )
+        for path in (f"/statement/{batch.id.hex()}", f"/image/{record_of(400).pixel_hash.hex()}"):
+            assert f"{CELEBA_TERMS}; the author also states" in await served.page(path)
 
 
 async def test_withdrawn_part_is_labelled_and_not_offered() -> None:
