@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...consensus.audit.model_terms import generation_details, has_declared_origin
+from ...consensus.audit.model_terms import generation_details
+from ...media.portraits.recipe import CannotRegenerate, check_generated, checked_seed
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
 from .generator_choice import generator_name_options, named_generator
@@ -24,9 +26,11 @@ from .watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
-    from ...gan.data.datasets import Pixels
-    from ...gan.faces.regenerate_image import Regeneration
+    from ...consensus.image_records import Record
+    from ...gan.faces.regenerate_image import ImageRegenerator, Regeneration
     from ...media.verdict.examine_image import AuditedImage
+    from ...node.client.auditing.regenerator import RegenerationPolicy
+    from ...node.client.auditing.reproduction import Reproduction
     from ...node.settings.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it the image cannot be generated again or attested"
@@ -64,6 +68,27 @@ def regeneration_options(command: Callable[..., object]) -> Callable[..., object
     )
 
 
+def regenerate_flags(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `--regenerate` and `--no-regenerate`, which `regenerate_choice` combines."""
+    return add_options(
+        command,
+        click.option(
+            "--regenerate",
+            is_flag=True,
+            help="Generate every image again and compare the pixels, and fail if that cannot be tried. Without it, "
+            "only public images of the built-in 'portraits' are generated: of many, a random sample.",
+        ),
+        click.option("--no-regenerate", is_flag=True, help="Generate no image again."),
+    )
+
+
+def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
+    """Return the two flags as the argument `regenerate` of the client library."""
+    if regenerate and no_regenerate:
+        raise UsageError("--regenerate and --no-regenerate contradict each other", advice="leave one out")
+    return regenerate or (False if no_regenerate else None)
+
+
 def regenerates_identically(
     story: Provenance, means: RegenerationOptions, *, api: str, data_dir: DataDir
 ) -> bool:
@@ -79,51 +104,77 @@ def regenerate_registered(
     Raises:
         CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
-    from ...consensus.statement import ABSENT
-
-    header, generator = story.header, named_generator(means.generator, means.checkpoint)
-    if has_declared_origin(story):
-        raise CheckFailedError(
-            "the image cannot be regenerated: another program made it, and its author only declared its origin"
-        )
-    if story.model is None:
-        raise CheckFailedError("the image's registration names no model", advice=CANNOT_REGENERATE)
-    if header.seed_commitment == ABSENT or not header.micro_batch:
-        raise CheckFailedError("the image's registration names no seed", advice=CANNOT_REGENERATE)
-
-    from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage, regenerate
-
-    registered = RegisteredImage(
-        pixel_hash=story.record.pixel_hash,
-        model=story.model.stage.artifact,
-        seed=_seed(story, means.seed, api=api, data_dir=data_dir),
-        index=story.record.generator_index,
-        micro_batch=header.micro_batch,
-        details=generation_details(story),
-    )
     try:
-        return regenerate(
-            registered,
-            pixels=_pixels(image),
-            generator=generator,
-            device=means.device,
-            trustmarks=TrustMarkReader(means.trustmark_models, say),
-        )
-    except OtherModelError as error:
-        raise UsageError(
-            f"{generator or 'the built-in generator'} is not the registered model",
-            advice=f"pass the one with SHA-256 {registered.model.hex()} as --generator; {CANNOT_REGENERATE}",
-        ) from error
+        check_generated(story)
+    except CannotRegenerate as error:
+        raise CheckFailedError(error.message, advice=CANNOT_REGENERATE) from error
+    seed = _seed(story, means.seed, api=api, data_dir=data_dir)
+    return _Generators(means).regenerate(story, seed, story.record, image)
 
 
-def _pixels(image: AuditedImage | None) -> Pixels | None:
-    """Decode an audited file again, because an audit keeps only its hashes. A pipe cannot be read twice."""
-    from ...node.client.auditing.image_reading import open_image
+def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
+    """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
+    from ...node.client.auditing.regenerator import RegenerationPolicy
 
-    decoded = (
-        open_image(Path(image.path)).pixels if image is not None and Path(image.path).is_file() else None
+    generators = _Generators(means)
+    return RegenerationPolicy(
+        regenerate=regenerate,
+        seed=_parsed_seed(means.seed),
+        open_generator=lambda story, seed: partial(generators.compare, story, seed),
     )
-    return None if decoded is None else decoded.to_array()
+
+
+class _Generators:
+    """Runs the generator that the options name, or the built-in one that a registration names."""
+
+    def __init__(self, means: RegenerationOptions) -> None:
+        self._means = means
+
+    @cached_property
+    def _regenerator(self) -> ImageRegenerator:
+        from ...gan.faces.regenerate_image import ImageRegenerator
+
+        return ImageRegenerator(
+            generator=named_generator(self._means.generator, self._means.checkpoint),
+            device=self._means.device,
+            trustmarks=TrustMarkReader(self._means.trustmark_models, say),
+        )
+
+    def regenerate(
+        self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
+    ) -> Regeneration:
+        from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage
+        from ...node.client.auditing.image_reading import registered_pixels
+
+        registered = RegisteredImage(
+            pixel_hash=record.pixel_hash,
+            model=b"" if story.model is None else story.model.stage.artifact,
+            seed=seed,
+            index=record.generator_index,
+            micro_batch=story.header.micro_batch,
+            details=generation_details(story),
+        )
+        pixels = registered_pixels(image, record.pixel_hash)
+        try:
+            return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
+        except OtherModelError as error:
+            raise UsageError(
+                error.message,
+                advice=f"pass the one with SHA-256 {registered.model.hex()} as --generator; {CANNOT_REGENERATE}",
+            ) from error
+
+    def compare(
+        self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
+    ) -> Reproduction:
+        from ...node.client.auditing.reproduction import Reproduction
+
+        found = self.regenerate(story, seed, record, image)
+        return Reproduction(
+            regenerated=found.is_within_rounding,
+            text=describe_regeneration(found)
+            + ("" if found.is_exact else f". {explain_difference(found, story)}"),
+            difference_levels=found.difference_levels,
+        )
 
 
 def describe_regeneration(found: Regeneration) -> str:
@@ -163,22 +214,21 @@ def _computer(details: Mapping[str, str]) -> str:
 
 
 def _seed(story: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
-    from ...consensus.statement import seed_commitment
     from ...node.client.auditing.batch_contents import published_seed
     from ...node.client.base.api_tokens import ask_node
 
-    if given is None:
-        is_public = story.header.public
-        seed = (
-            ask_node(api, data_dir, lambda client: published_seed(client, story.batch)) if is_public else None
-        )
-    else:
-        from ...gan.model.latents import parse_seed
+    seed = _parsed_seed(given)
+    if seed is None and story.header.public:
+        seed = ask_node(api, data_dir, lambda client: published_seed(client, story.batch))
+    try:
+        return checked_seed(story, seed)
+    except CannotRegenerate as error:
+        raise UsageError(error.message, advice=f"{error.hint}; {CANNOT_REGENERATE}") from error
 
-        seed = parse_seed(given)
-    if seed is None or seed_commitment(seed) != story.header.seed_commitment:
-        problem = (
-            "the seed of the batch is not published" if seed is None else "this is not the seed of the batch"
-        )
-        raise UsageError(problem, advice=f"pass the author's seed with --seed; {CANNOT_REGENERATE}")
-    return seed
+
+def _parsed_seed(text: str | None) -> bytes | None:
+    if text is None:
+        return None
+    from ...gan.model.latents import parse_seed
+
+    return parse_seed(text)

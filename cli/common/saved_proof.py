@@ -11,10 +11,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from ...node.client.auditing.audit import Audit
+    from ...node.client.auditing.batch_result import BatchAudit
     from ...node.settings.data_dir import DataDir
 
 
-def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir) -> None:
+def write_proof(
+    found: Audit | BatchAudit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir
+) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
     from ...node.client.auditing.proof_files import NoProof
 
@@ -29,6 +32,6 @@ def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str
     say(f"wrote {path}, {len(proof.content)} bytes{shows}")
     if proof.awaits_checkpoint:
         say(
-            "No checkpoint covers this image yet, so other machines need headers to verify the file. Save it again after "
+            "No checkpoint covers this registration yet, so other machines need headers to verify the file. Save it again after "
             "the administrators have run 'facechain checkpoint witness' or 'facechain checkpoint create'."
         )

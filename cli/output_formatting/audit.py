@@ -18,6 +18,7 @@ from ...consensus.audit.declared_image_kind import (
 )
 from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS, has_declared_origin, registered_terms
 from ...consensus.audit.privacy_claims import epsilon_warning
+from ...consensus.audit.revocation import Cause, Reason
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
 from ..common.output import columns, facts
@@ -25,10 +26,13 @@ from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
 
 if TYPE_CHECKING:
+    from ...consensus.audit.batch_evidence import RegisteredBatch
     from ...consensus.audit.evidence_verification import Verdict
     from ...consensus.audit.extract_provenance import Provenance, StageFact
+    from ...consensus.audit.judgement import JudgedClaim
     from ...consensus.payloads import Stage
     from ...media.matching.comparison import Comparison
+    from ...node.client.auditing.reproduction import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
 _TRAINING_DETAILS_MAX: Final = 3
@@ -39,6 +43,12 @@ NONE_SHOWN: Final = "none shown"
 _NO_RECORD: Final = "no record"
 _NO_CHECKPOINT: Final = "none covers it yet"
 _EMPTY_VALUES: Final = (NONE, NONE_SHOWN, _NO_RECORD, _NO_CHECKPOINT, "no")
+
+ONLY_A_CLAIM: Final = (
+    "The ledger proves who made this claim and when. It does not prove that the claim is true."
+)
+_TECHNICAL_DATA_DETAILS: Final = frozenset({"heldout_images", "heldout_share", "resizer", "training_images"})
+"""The details of a data set's stage that only --json shows."""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -117,7 +127,44 @@ def audit_json(audit: Audit) -> dict[str, Any]:
         "erased": audit.erased_by is not None,
         "erased_by": None if audit.erased_by is None else audit.erased_by.hex(),
         "claims": [claim_json(claim) for claim in audit.claims],
+        **reproduction_json(audit.reproduction),
     }
+
+
+def reproduction_json(found: Reproduction | None) -> dict[str, Any]:
+    """Return the JSON fields on generating an image again."""
+    regenerated = None if found is None else found.regenerated
+    levels = None if found is None else found.difference_levels
+    return {
+        "regenerated": regenerated,
+        "exact": regenerated and levels == 0,
+        "difference_levels": levels,
+        "proven": found is not None and found.is_proven,
+        "regeneration": None if found is None else found.text,
+    }
+
+
+def reproduction_line(found: Reproduction) -> str:
+    """Return the line that says what generating an image again showed, or why it was not tried."""
+    label = "Proven" if found.is_proven else "Not proven" if found.regenerated is None else "Generated again"
+    return f"{label}: {found.text.removesuffix('.')}."
+
+
+def reproduction_note(found: Reproduction | None) -> str:
+    """Return what is added to an image's line among many, if it was reproduced or had to be."""
+    if found is not None and found.error is not None:
+        return f" (not generated again: {found.text})"
+    return " (reproduced on this machine)" if found is not None and found.regenerated else ""
+
+
+def remedy_lines(
+    reasons: Sequence[Reason], *, is_trusted: bool, trust_option: str = "--trust-network"
+) -> list[str]:
+    """Return what the user can do about an audit's problems, with the option that names a network to trust."""
+    option = {} if is_trusted else {Cause.UNVOUCHED: f", with {trust_option}"}
+    return [
+        f"What to do: {reason.remedy}{option.get(reason.cause, '')}" for reason in reasons if reason.remedy
+    ]
 
 
 def _match_json(audit: Audit) -> dict[str, Any] | None:
@@ -245,10 +292,11 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief
         original = audit.primary.story.record.pixel_hash.hex()
         first = first.replace(f"registered image {original}", f"registered image {short(original)}")
     lines = [f"{audit.result.value.upper().replace('-', ' ')}: {first}"]
-    if audit.result is Result.VERIFIED:
-        lines.append(
-            "The ledger proves who made this claim and when. It does not prove that the claim is true."
-        )
+    found = audit.reproduction
+    if audit.result is Result.VERIFIED and not (found and found.is_proven):
+        lines.append(ONLY_A_CLAIM)
+    if found is not None and audit.primary is not None and audit.primary.story is not None:
+        lines.append(reproduction_line(found))
     if audit.image is not None and audit.image.note is not None:
         lines.append(f"This file cannot be registered as it is: {audit.image.note}")
     if audit.image is not None and audit.result is Result.NOT_FOUND:
@@ -256,21 +304,17 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief
     if audit.judgement is not None:
         reasons = audit.judgement.reasons
         lines += [sentence(reason.text) for reason in reasons if reason.text not in lines[0]]
-        lines += [f"What to do: {reason.remedy}" for reason in reasons if reason.remedy]
+        lines += remedy_lines(reasons, is_trusted=audit.network_trusted, trust_option=trust_option)
     lines += _match_lines(audit)
     claim = audit.primary
     if claim is None:
         return lines
     if claim.story is not None:
-        trust = (
-            "trusted"
-            if audit.network_trusted
-            else f"not confirmed: give the network that you trust with {trust_option}"
-        )
+        trust = _trust(trust_option, is_trusted=audit.network_trusted)
         rows = (
             *_provenance_rows(claim.story, trust=trust),
             *_file_row(audit, claim.story),
-            *_trust_anchor_row(claim),
+            *_trust_anchor_row(claim.judged),
         )
         lines += ["", *(_known_facts(rows) if is_brief else facts(rows))]
     lines += ["", *verdict_lines(claim.verdict, is_brief=is_brief)]
@@ -347,25 +391,45 @@ def _file_row(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
         yield "file", "not published"
 
 
-def _trust_anchor_row(claim: AuditedRegistration) -> Iterator[tuple[str, object]]:
+def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.judgement import TrustAnchorKind
     from ...consensus.audit.not_found_reliability import format_iso_time
 
-    if claim.judged is not None:
+    if claim is not None:
         words = {
             TrustAnchorKind.LINKS: "the administrators' checkpoints",
             TrustAnchorKind.HEADERS: "your own headers",
             TrustAnchorKind.BLOCK: "your own node",
             None: "none",
         }
-        yield "trust anchor", f"{words[claim.judged.voucher]}, as of {format_iso_time(claim.judged.as_of_ms)}"
+        yield "trust anchor", f"{words[claim.voucher]}, as of {format_iso_time(claim.as_of_ms)}"
 
 
-def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
+def batch_rows(batch: RegisteredBatch, *, is_trusted: bool) -> Iterator[tuple[str, object]]:
+    """Yield the rows on a batch's registration. Where its parts differ in author or model, each is shown."""
+    stories, first = [part.provenance for part in batch.parts], batch.provenance
+    yield "batch", batch.id.hex() + (f", in {len(stories)} parts" if len(stories) > 1 else "")
+    for story in {story.author: story for story in stories}.values():
+        yield from _author_rows(story)
+    yield from dict.fromkeys(
+        row for story in stories for row in _model_rows(story) if row[1] not in _EMPTY_VALUES
+    )
+    yield (
+        "network",
+        f"{first.network_name} {first.network_id.hex()} ({_trust('--trust-network', is_trusted=is_trusted)})",
+    )
+    yield from _trust_anchor_row(
+        min((part.claim for part in batch.parts), key=lambda claim: (bool(claim.voucher), claim.as_of_ms))
+    )
+
+
+def _trust(option: str, *, is_trusted: bool) -> str:
+    return "trusted" if is_trusted else f"not confirmed: give the network that you trust with {option}"
+
+
+def _author_rows(story: Provenance) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.not_found_reliability import format_iso_time
-    from ...consensus.image_records import NO_CLUSTER
 
-    record, header = story.record, story.header
     yield (
         "registered by",
         f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex(),
@@ -374,7 +438,14 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
         "registered",
         f"between {format_iso_time(story.not_before_ms)} and {format_iso_time(story.not_after_ms)}",
     )
-    yield "position", f"record {story.record_index} of {header.record_count} in batch {story.batch.hex()}"
+
+
+def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
+    from ...consensus.image_records import NO_CLUSTER
+
+    record, header = story.record, story.header
+    yield from _author_rows(story)
+    yield "position", f"image {story.record_index + 1} of {header.record_count} in batch {story.batch.hex()}"
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield from _model_rows(story)
@@ -446,6 +517,10 @@ def _stage_summary(stage: Stage) -> str:
         return privacy_line(stage)
     name = model_label(stage.name, version_in(stage))
     hidden = {VERSION_DETAIL, TERMS}
+    if stage.stage_type is StageType.DATASET:
+        hidden |= _TECHNICAL_DATA_DETAILS
+        if ("identities", "0") in stage.details:
+            hidden.add("identities")  # 0 means that the people were not counted
     if has_covered_faces(stage.details):
         hidden.add("content")  # it says "replaced", only so that earlier releases see a photograph
     details = [

@@ -12,7 +12,16 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from ..errors import UsageError
 from .audit_file_reader import read_audit_file
-from .bulk_audit_lines import COLUMNS, cell, csv_heading, csv_line, json_line, printable_name, row_of
+from .bulk_audit_lines import (
+    COLUMNS,
+    ResultRow,
+    cell,
+    csv_heading,
+    csv_line,
+    json_line,
+    printable_name,
+    row_of,
+)
 
 if TYPE_CHECKING:
     from ...node.client.auditing.bulk_audit import Audited
@@ -24,7 +33,7 @@ JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})
 class AuditFile:
     """The open CSV or JSON Lines file to which `facechain audit --out` appends one result per image.
 
-    `rows` holds all results in the file, including those of earlier runs.
+    If an image has several lines, because its result has changed, the last one counts.
     """
 
     def __init__(self, path: Path, file: BinaryIO) -> None:
@@ -35,8 +44,7 @@ class AuditFile:
         self._file = file
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_audit_file(path, file, is_csv=self._is_csv)
-        self.rows = self._earlier.rows
-        self._names = {row.subject for row in self.rows}
+        self._rows = {row.subject: row for row in self._earlier.rows}
         file.seek(self._earlier.kept_bytes)
         file.truncate()
         if self._earlier.needs_line_end:
@@ -44,20 +52,37 @@ class AuditFile:
         if self._is_csv and not self._earlier.columns:
             self._write_line(csv_heading())
 
-    def has(self, name: str) -> bool:
-        """Return whether the file already has a result for the image `name`."""
+    @property
+    def rows(self) -> list[ResultRow]:
+        """The result for each image in the file, including those of earlier runs."""
+        return list(self._rows.values())
+
+    def has(self, name: str, *, regenerated: bool = False) -> bool:
+        """Return whether the file has a result for the image `name`: with `regenerated`, one of generating it again."""
+        row = self._find(name)
+        return row is not None and not (regenerated and row.regenerated is None)
+
+    def _find(self, name: str) -> ResultRow | None:
         written = cell(name) if self._is_csv else printable_name(name)
         # A spreadsheet may drop the apostrophe that keeps a cell from being a formula.
-        forms = {written, printable_name(name), self._encoded(written).decode(self._earlier.encoding)}
-        return not self._names.isdisjoint(forms)
+        forms = (written, printable_name(name), self._encoded(written).decode(self._earlier.encoding))
+        return next((self._rows[form] for form in forms if form in self._rows), None)
 
     def add(self, item: Audited) -> None:
-        """Append a result in the file's existing format and encoding, and flush it."""
+        """Append a result in the file's existing format and encoding, and flush it, unless it is there already.
+
+        A failure to reproduce an image is not replaced by a result that did not try.
+        """
+        row, earlier = row_of(item), self._find(item.name)
+        if earlier is not None and (
+            earlier.result == row.result or (earlier.regenerated is False and row.regenerated is None)
+        ):
+            return
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
         self._write_line(
             csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item)
         )
-        self.rows.append(row_of(item))
+        self._rows[(earlier or row).subject] = row
 
     def _write_line(self, line: str) -> None:
         self._file.write(self._encoded(line + self._earlier.line_end))

@@ -123,7 +123,12 @@ def _read_json(lines: _Lines, earlier: AuditFileContents) -> None:
     for line in lines:
         if line.strip():
             content = json.loads(line)
-            earlier.rows.append(_row(*(str(content[name]) for name in _REQUIRED_COLUMNS)))
+            earlier.rows.append(
+                _row(
+                    *(str(content[name]) for name in _REQUIRED_COLUMNS),
+                    regenerated=dict(content).get("regenerated"),
+                )
+            )
         lines.keep()
 
 
@@ -137,7 +142,8 @@ def _read_csv(lines: _Lines, earlier: AuditFileContents) -> None:
         if len(cells) < width and not lines.is_ended:
             raise ValueError("an answer that was broken off")
         if any(cell.strip() for place, cell in enumerate(cells) if place in places):
-            earlier.rows.append(_row(*(cells[place] for place in places)))
+            regenerated = dict(zip(earlier.columns, cells, strict=False)).get("regenerated")
+            earlier.rows.append(_row(*(cells[place] for place in places), regenerated=regenerated))
         lines.keep()
 
 
@@ -158,11 +164,16 @@ def _read_heading(lines: _Lines, earlier: AuditFileContents) -> None:
     lines.keep()
 
 
-def _row(subject: str, result: str, exit_code: str) -> ResultRow:
+def _row(subject: str, result: str, exit_code: str, *, regenerated: object) -> ResultRow:
     number = _WHOLE_NUMBER.fullmatch(exit_code)
     if number is None:
         raise ValueError("no exit code")
-    return ResultRow(subject=subject, result=result.strip().lower(), exit_code=int(ExitCode(int(number[1]))))
+    return ResultRow(
+        subject=subject,
+        result=result.strip().lower(),
+        exit_code=int(ExitCode(int(number[1]))),
+        regenerated={"true": True, "false": False}.get(str(regenerated).strip().lower()),
+    )
 
 
 def _encoding_of(file: BinaryIO) -> str:

@@ -9,16 +9,19 @@ import csv
 import io
 import json
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from ...consensus.audit.model_terms import registered_terms
 from ...media.files.spreadsheet_cells import without_formula
 from ...node.client.base.errors import ExitCode
-from .audit import audit_json, headline, plain_headline
+from .audit import audit_json, headline, plain_headline, reproduction_note
 
 if TYPE_CHECKING:
+    from ...consensus.audit.extract_provenance import Provenance
     from ...node.client.auditing.bulk_audit import Audited
+    from ...node.client.auditing.reproduction import Reproduction
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"
@@ -27,8 +30,10 @@ UNPROVEN: Final = "unproven"
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
     *("record_index", "block", "not_before_ms", "not_after_ms", "match_distance"),
+    *("terms", "regenerated", "problem"),
 )
 
+_REASONS_SHOWN_MAX: Final = 5
 _SEVERITY: Final = {
     ExitCode.OK: 0,
     ExitCode.NOT_FOUND: 1,
@@ -50,15 +55,21 @@ class ResultRow:
     subject: str
     result: str
     exit_code: int
+    regenerated: bool | None = None
 
 
 def row_of(item: Audited) -> ResultRow:
     """Reduce an image's audit to its name, result and exit code."""
     if item.audit is not None:
-        result = item.audit.result.value
+        result = UNPROVEN if item.is_unproven else item.audit.result.value
     else:
         result = UNREADABLE if item.exit_code is ExitCode.USAGE else UNPROVEN
-    return ResultRow(subject=printable_name(item.name), result=result, exit_code=int(item.exit_code))
+    return ResultRow(
+        subject=printable_name(item.name),
+        result=result,
+        exit_code=int(item.exit_code),
+        regenerated=None if item.audit is None else item.audit.regenerated,
+    )
 
 
 def printable_name(name: str) -> str:
@@ -71,8 +82,8 @@ def printable_name(name: str) -> str:
 
 def text_line(item: Audited) -> str:
     """Return one image's audit as a line of text."""
-    row = row_of(item)
-    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}"
+    row, note = row_of(item), reproduction_note(None if item.audit is None else item.audit.reproduction)
+    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}{note}"
 
 
 def json_line(item: Audited) -> str:
@@ -82,7 +93,9 @@ def json_line(item: Audited) -> str:
     if item.audit is None:
         content |= {"result": row.result, "headline": _headline(item)}
     else:
-        content |= audit_json(item.audit)
+        content |= audit_json(item.audit) | {"result": row.result}
+    if item.problem is not None:
+        content["problem"] = item.problem.value
     return json.dumps(content)
 
 
@@ -102,6 +115,8 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
         "result": row.result,
         "exit_code": row.exit_code,
         "headline": _headline(item),
+        "regenerated": "" if row.regenerated is None else json.dumps(row.regenerated),
+        "problem": item.problem or "",
     }
     if audit is not None and audit.image is not None:
         cells["file_hash"] = audit.image.file_hash.hex()
@@ -118,6 +133,7 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
             "block": story.height,
             "not_before_ms": story.not_before_ms,
             "not_after_ms": story.not_after_ms,
+            "terms": registered_terms(story) or "",
         }
     return _csv([cells.get(name, "") for name in columns], delimiter)
 
@@ -135,6 +151,39 @@ def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
         results[row.result] += 1
         most_severe = max(most_severe, row.exit_code, key=_severity)
     return {"audited": results.total(), "results": dict(results.most_common()), "exit_code": most_severe}
+
+
+def most_severe_code(codes: Iterable[int]) -> int:
+    """Return the exit code of a command that made audits with these exit codes."""
+    return max(codes, key=_severity, default=int(ExitCode.OK))
+
+
+class RegenerationCounts:
+    """Counts the images of a bulk command that were generated again, and the reasons why others were not."""
+
+    def __init__(self) -> None:
+        self.tried = self.reproduced = 0
+        self._not_tried: Counter[str] = Counter()
+
+    def add(self, found: Reproduction | None, provenance: Provenance | None) -> None:
+        """Count the result for one image. One that claims no seed needs no explanation."""
+        if found is not None and found.regenerated is not None:
+            self.tried += 1
+            self.reproduced += found.regenerated
+        elif (
+            found is not None
+            and provenance is not None
+            and provenance.model
+            and provenance.header.micro_batch
+        ):
+            self._not_tried[found.text] += 1
+
+    def lines(self) -> Iterator[str]:
+        """Yield a line on the images that were generated again, and one for each reason against."""
+        if self.tried:
+            yield f"Generated again on this machine: {self.tried:,}, of which {self.reproduced:,} matched."
+        for why, count in self._not_tried.most_common(_REASONS_SHOWN_MAX):
+            yield f"Not proven ({count:,}): {why}."
 
 
 def summary_line(content: dict[str, Any]) -> str:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from ...consensus.audit.model_terms import registered_terms
+from ...media.verdict.results import Detection
 from ...media.verdict.sentence_formatting import sentence, short_hashes
 from ..common.output import columns
-from .audit import comparison_lines
+from .audit import comparison_lines, reproduction_json, reproduction_line, reproduction_note
 from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
 
 if TYPE_CHECKING:
@@ -20,7 +23,12 @@ def detection_json(item: Detected) -> dict[str, Any]:
     content = {"picture": printable_name(item.name), "exit_code": int(item.exit_code)}
     if item.found is None:
         return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
-    return {**content, **item.found.as_json()}
+    return {**content, **item.found.as_json(), **reproduction_json(item.reproduction), "terms": _terms(item)}
+
+
+def _terms(item: Detected) -> str | None:
+    lookup = None if item.found is None else item.found.lookup
+    return None if lookup is None or lookup.provenance is None else registered_terms(lookup.provenance)
 
 
 def detection_lines(item: Detected) -> list[str]:
@@ -28,7 +36,13 @@ def detection_lines(item: Detected) -> list[str]:
     if item.found is None:
         return [_line(item)]
     verdict = item.found
-    lines = [f"{verdict.finding.value.upper().replace('-', ' ')}: {verdict.headline}", *verdict.notes]
+    lines = [f"{verdict.finding.value.upper().replace('-', ' ')}: {verdict.headline}"]
+    is_exact = verdict.registration is not None and verdict.match is None
+    if item.reproduction is not None and (is_exact or item.exit_code != verdict.finding.exit_code):
+        lines.append(reproduction_line(item.reproduction))
+    lines += verdict.notes
+    if terms := _terms(item):
+        lines.append(f"Terms of use: {terms}")
     comparison = None if verdict.match is None else verdict.match.comparison
     if verdict.part is not None:
         box = verdict.part.box
@@ -52,6 +66,12 @@ def detection_row(item: Detected, *, as_json: bool) -> str:
     return json.dumps(detection_json(item)) if as_json else _line(item)
 
 
+def without_details(item: Detected) -> Detected:
+    """Return as much of a result as `detection_summary` needs, so that many take little memory."""
+    found = item.found and Detection(finding=item.found.finding, sure=None, headline="", layers=())
+    return replace(item, found=found, reproduction=None)
+
+
 def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
     """Return a line with the number of images for each result, and the most severe exit code."""
     content = summary(
@@ -62,7 +82,7 @@ def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
 
 
 def _line(item: Detected) -> str:
-    text = item.error if item.found is None else item.found.headline
+    text = item.error if item.found is None else item.found.headline + reproduction_note(item.reproduction)
     return f"{_result(item).upper().replace('-', ' ')}  {printable_name(item.name)}  {printable_name(text)}"
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,8 @@ import click
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
 from ..common.output import emit_report, notes_at_end, say, say_left_out, show
+from ..common.progress import bars
+from ..common.regeneration import regenerate_choice, regenerate_flags
 from ..common.trusted_certificate_options import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Send an image to the node if it matches an unpublished one. The author's own node can then compare the two.",
 )
+@regenerate_flags
 @trust_lists_option
 @trust_network_option
 @trustmark_models_option
@@ -49,6 +53,8 @@ def detect(
     *,
     pictures: tuple[Path, ...],
     upload: bool = False,
+    regenerate: bool = False,
+    no_regenerate: bool = False,
     trust_lists: TrustLists,
     trust_network: str | None,
     trustmark_models: Path | None,
@@ -61,37 +67,47 @@ def detect(
     The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
     unsigned metadata, the watermark, an exact match in a node's registry, and a visual match there. You can
     also name a folder or zip archive. Without --upload the node receives only hashes. Links in an image are
-    never followed.
+    never followed. A public image of the built-in `portraits` is generated again and compared.
 
     Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
-    a copy of such an image, or one that contains or resembles it, 3 wrong usage, 4 the file has no mark and no node
+    a copy of such an image, one that contains or resembles it, or one that its registered model does not give, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
     from ...media.files.image_finder import is_folder_or_archive
+    from ..output_formatting.bulk_audit_lines import RegenerationCounts
     from ..output_formatting.detection import (
         detection_json,
         detection_lines,
         detection_row,
         detection_summary,
+        without_details,
     )
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
-    results = []
-    with node_client(api, data_dir, trust_network) as node:
+    results, counts = [], RegenerationCounts()
+    with (
+        node_client(api, data_dir, trust_network) as node,
+        bars(quiet=is_one or sys.stdout.isatty()) as progress,
+    ):
         for item in node.detect_many(
             pictures,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
             trustmarks=TrustMarkReader(trustmark_models, notes_at_end(), is_optional=True),
             upload=upload,
+            regenerate=regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate),
             on_left_out=say_left_out,
         ):
-            results.append(item)
+            results.append(item if is_one else without_details(item))
+            progress("detect", len(results), None)
+            if item.found is not None and item.found.lookup is not None:
+                counts.add(item.reproduction, item.found.lookup.provenance)
             if not is_one:
                 show(detection_row(item, as_json=as_json))
     if is_one:
         emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
         return results[0].exit_code
     line, exit_code = detection_summary(results)
-    say(line)
+    for text in (*counts.lines(), line):
+        say(text)
     return exit_code

@@ -21,11 +21,14 @@ from ..common.options import (
     verbose_option,
 )
 from ..common.output import emit_report
+from ..common.progress import bars
+from ..common.regeneration import regenerate_choice, regenerate_flags
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 from ..output_formatting.absence_proof import absence_json, absence_lines
 from ..output_formatting.audit import audit_lines, claim_json, judgement_json
 from ..output_formatting.evidence_checks import other_image_lines
+from .audit_output import AuditOutput
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -35,13 +38,12 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify face.png face.fcproof --headers chain.fcheaders --json",
+        "facechain verify batch/ batch.fcproof --regenerate --network genesis.json",
         "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )
-@click.argument(
-    "image", metavar="IMAGE|ROLE_PROOF", type=click.Path(path_type=Path, dir_okay=False, exists=True)
-)
+@click.argument("image", metavar="IMAGE|FOLDER|ROLE_PROOF", type=click.Path(path_type=Path, exists=True))
 @click.argument("proof", required=False, type=click.Path(path_type=Path, dir_okay=False, exists=True))
 @file_option(
     "--headers",
@@ -68,6 +70,7 @@ if TYPE_CHECKING:
     metavar="FILE",
     help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
 )
+@regenerate_flags
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @verbose_option
 @data_dir_option
@@ -84,10 +87,13 @@ def verify(
     data_dir: DataDir,
     as_json: bool,
     verbose: bool = False,
+    regenerate: bool = False,
+    no_regenerate: bool = False,
 ) -> int:
     """Check a proof file or a signed result offline.
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
+    With the proof of a batch, its FOLDER is checked as `audit` does, and only then are images generated again.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
 
@@ -99,12 +105,17 @@ def verify(
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
     from ...node.client.auditing.detection_result_file import is_result_file
-    from ...node.client.auditing.proof_files import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof
     from ..output_formatting.role_proof import RoleProofReport
 
+    choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
+    if (image.is_dir() and proof is None) or (regenerate and not image.is_dir()):
+        what = "--regenerate needs a batch's folder and" if regenerate else "a folder needs"
+        raise UsageError(
+            f"{what} the proof of its batch", advice="save it with `facechain audit FOLDER --proof FILE`"
+        )
     for saved, checked in ((proof, image), (image, proof)):
-        if saved is not None and is_result_file(saved):
+        if saved is not None and not image.is_dir() and is_result_file(saved):
             return _verify_result(saved, checked, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     if proof is None:
@@ -119,6 +130,51 @@ def verify(
             "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
         )
     named = None if trusted is None else trusted.hex()
+    if image.is_dir():
+        return _verify_batch(image, proof, named, headers, data_dir, regenerate=choice, as_json=as_json)
+    return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
+
+
+def _verify_batch(
+    folder: Path,
+    proof: Path,
+    network: str | None,
+    headers: Path | None,
+    data_dir: DataDir,
+    *,
+    regenerate: bool | None,
+    as_json: bool,
+) -> int:
+    from ...node.client.auditing.batch_audit import verify_batch_proof
+
+    output = AuditOutput(None, None, as_json=as_json)
+    with bars(quiet=as_json and output.is_on_terminal) as progress:
+        found = verify_batch_proof(
+            folder,
+            proof,
+            regenerate=regenerate,
+            network=network,
+            headers=headers,
+            data_dir=data_dir.root,
+            on_image=output.add if as_json else None,
+            on_progress=progress,
+        )
+    output.add_batch(found)
+    return output.finish()
+
+
+def _verify_image(
+    image: Path,
+    proof: Path,
+    named: str | None,
+    headers: Path | None,
+    data_dir: DataDir,
+    *,
+    verbose: bool,
+    as_json: bool,
+) -> int:
+    from ...node.client.auditing.proof_files import verify_proof
+
     result = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
     if isinstance(result, Audit):
         (claim,) = result.claims
@@ -126,7 +182,7 @@ def verify(
         lines = audit_lines(result, trust_option="--network", is_brief=not verbose)
         verdict = claim.verdict
     else:
-        content = {**absence_json(result), "network_trusted": trusted is not None}
+        content = {**absence_json(result), "network_trusted": named is not None}
         lines, verdict = absence_lines(result, is_brief=not verbose), result.verdict
     emit_report(content, as_json=as_json, lines=other_image_lines(verdict, is_brief=not verbose) or lines)
     return Result(result.result.value).exit_code

@@ -44,6 +44,7 @@ __all__ = [
     "judge",
     "judge_claim",
     "judge_copy",
+    "judgement_of",
     "not_found",
 ]
 
@@ -130,6 +131,11 @@ class JudgedClaim:
         """Whether the audited file itself was registered, and not just another file with the same pixels."""
         return self.verdict.layers[0].status is Status.PASSED
 
+    @property
+    def is_of_the_pixels(self) -> bool:
+        """Whether the audited pixel hash is the record's. False if only the file's hash was compared."""
+        return self.verdict.layers[1].status is Status.PASSED
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Judgement:
@@ -154,6 +160,11 @@ class Judgement:
 
     Set only if that node had no registration of exactly this image.
     """
+
+    @property
+    def deciding(self) -> JudgedClaim | None:
+        """The registration that decides the result, which may be older than `primary`."""
+        return deciding_registration(_best_claims(self.claims)) if self.claims else None
 
 
 def judge(
@@ -188,19 +199,24 @@ def judge(
     if primary.result is Result.VERIFIED:
         own_file = (claim for claim in counting if claim.is_of_the_file and claim.result is Result.VERIFIED)
         primary = next(own_file, primary)
-    reasons = primary.reasons if primary.story is None else combined_reasons(counting, primary)
-    found = Judgement(
-        result=primary.result,
-        severity=highest_severity(reasons),
-        headline=_headline(primary, reasons),
-        reasons=reasons,
-        claims=judged,
-        primary=primary,
-    )
+    found = judgement_of(judged, primary)
     if distance is None:
         return found
     how = ", ".join(filter(None, (f"distance {distance}", change)))
     return judge_copy(found, how, search=search, gaps=gaps)
+
+
+def judgement_of(claims: tuple[JudgedClaim, ...], primary: JudgedClaim) -> Judgement:
+    """Return the result for an image with these registrations, of which `primary` decides."""
+    reasons = primary.reasons if primary.story is None else combined_reasons(_best_claims(claims), primary)
+    return Judgement(
+        result=primary.result,
+        severity=highest_severity(reasons),
+        headline=_headline(primary, reasons),
+        reasons=reasons,
+        claims=claims,
+        primary=primary,
+    )
 
 
 def judge_copy(

@@ -6,7 +6,9 @@ import itertools
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache, lru_cache, partial
 from pathlib import Path
+from threading import Lock
 from typing import Any, Final
 
 import numpy as np
@@ -15,6 +17,7 @@ from PIL import Image
 from ...media.errors import MarkError
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage
 from ...media.pixels.pixel_hashing import pixel_hash
+from ...media.portraits.recipe import PORTRAITS_SHA256
 from ...media.watermark.embedding import check_size
 from ...media.watermark.embedding_v1 import embed_v1
 from ...media.watermark.interface import BuiltInWatermarks, embed_in
@@ -29,6 +32,8 @@ from .load_generator import BUILT_IN, file_digest, find_built_in, find_generator
 from .onnx_generator import OnnxGenerator
 from .portrait_options import PortraitOptions
 
+MICRO_BATCHES_KEPT: Final = 4
+"""Enough for two ways of computing, while threads are on both sides of a micro-batch's end."""
 ROUNDING_LEVELS: Final = 1
 """The largest difference of a value, in levels of 255, that is put down to another device's rounding."""
 
@@ -86,22 +91,64 @@ def regenerate(
     Raises:
         OtherModelError: the generator's hash is not the registered one. The file is then not run.
     """
-    if pixels is not None and _hash_of(pixels) != image.pixel_hash:
-        pixels = None
-    code, reader = watermark_code(image.seed, image.index), trustmarks or TrustMarkReader(None)
-    inexact = []
-    path = _registered_file(image.model, generator)
-    for renderer in _renderers(image, path, device):
-        ((_, plain),) = renderer.render([image.index])
-        for found in itertools.chain([plain], _watermarked(plain, code, reader)):
-            if _hash_of(found) == image.pixel_hash:
-                return Regeneration(is_exact=True, difference_levels=0, computed_by=renderer.facts)
-            levels = None
-            if pixels is not None and pixels.shape == found.shape:
-                levels = int(np.abs(pixels.astype(np.int16) - found).max())
-            inexact.append(Regeneration(is_exact=False, difference_levels=levels, computed_by=renderer.facts))
-    closest = min(inexact, key=lambda result: result.difference_levels or 0)
-    return replace(closest, is_exact_everywhere=image.model == file_digest(BUILT_IN["portraits"]))
+    return ImageRegenerator(generator=generator, device=device, trustmarks=trustmarks).regenerate(
+        image, pixels
+    )
+
+
+class ImageRegenerator:
+    """Does what `regenerate` does for many images, and keeps the last batch's generator loaded. It is thread-safe."""
+
+    def __init__(
+        self, *, generator: str | Path | None, device: str, trustmarks: TrustMarkReader | None
+    ) -> None:
+        self._device = device
+        self._trustmarks = trustmarks or TrustMarkReader(None)
+        self._file = cache(partial(_registered_file, generator=generator))
+        self._micro_batch = lru_cache(MICRO_BATCHES_KEPT)(Renderer.render_micro_batch)
+        self._lock = Lock()
+        self._batch: RegisteredImage | None = None
+        self._renderers: Iterator[Renderer] = iter(())
+
+    def regenerate(self, image: RegisteredImage, pixels: Pixels | None = None) -> Regeneration:
+        """Generate one image again, and compare it."""
+        if pixels is not None and _hash_of(pixels) != image.pixel_hash:
+            pixels = None
+        with self._lock:
+            batch, last, self._batch = replace(image, pixel_hash=b"", index=0), self._batch, None
+            if batch != last:
+                self._renderers = _renderers(batch, self._file(image.model), self._device)
+            self._renderers, renderers = itertools.tee(self._renderers)
+            found = self._closest(image, pixels, renderers)
+            self._batch = batch  # not after an error, which ends the iterator
+            return found
+
+    def _closest(
+        self, image: RegisteredImage, pixels: Pixels | None, renderers: Iterator[Renderer]
+    ) -> Regeneration:
+        code, inexact = watermark_code(image.seed, image.index), []
+        for renderer in renderers:
+            plain = self._render(renderer, image.index)
+            for found in itertools.chain([plain], _watermarked(plain, code, self._trustmarks)):
+                if _hash_of(found) == image.pixel_hash:
+                    return Regeneration(is_exact=True, difference_levels=0, computed_by=renderer.facts)
+                levels = None
+                if pixels is not None and pixels.shape == found.shape:
+                    levels = int(np.abs(pixels.astype(np.int16) - found).max())
+                inexact.append(
+                    Regeneration(is_exact=False, difference_levels=levels, computed_by=renderer.facts)
+                )
+        closest = min(inexact, key=lambda result: result.difference_levels or 0)
+        return replace(closest, is_exact_everywhere=image.model == PORTRAITS_SHA256)
+
+    def _render(self, renderer: Renderer, index: int) -> Pixels:
+        if (
+            renderer.portraits is not None and renderer.facts["device"] == "cpu"
+        ):  # these are computed one by one
+            ((_, plain),) = renderer.render([index])
+            return plain
+        block, row = divmod(index, renderer.micro_batch)
+        return np.array(self._micro_batch(renderer, block)[row])
 
 
 def reproduces(

@@ -29,8 +29,11 @@ if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .asynchronous import AsyncNodeClient
     from .auditing.audit import Audit
+    from .auditing.batch_audit import verify_batch_proof
+    from .auditing.batch_result import BatchAudit, ImageProblem
     from .auditing.bulk_audit import Audited
     from .auditing.proof_files import Proof, verify_proof
+    from .auditing.reproduction import Reproduction
     from .base.checkpoint_status import Checkpoints
     from .base.errors import (
         CheckFailedError,
@@ -77,6 +80,7 @@ __all__ = [
     "Audit",
     "Audited",
     "BacklogFullError",
+    "BatchAudit",
     "BatchImage",
     "BatchPlan",
     "BlockName",
@@ -90,6 +94,7 @@ __all__ = [
     "Event",
     "Finding",
     "Genesis",
+    "ImageProblem",
     "ImageReceipt",
     "ImageStatus",
     "JudgedAbsence",
@@ -114,6 +119,7 @@ __all__ = [
     "RefusedError",
     "RegisteredStep",
     "Registration",
+    "Reproduction",
     "Result",
     "ResumedBatch",
     "Roles",
@@ -128,6 +134,7 @@ __all__ = [
     "UsageError",
     "read_key",
     "read_view_key",
+    "verify_batch_proof",
     "verify_proof",
 ]
 
@@ -142,6 +149,9 @@ _MODULES = {
     "...media.watermark.trustmark_reader": "TrustMarkReader",
     ".asynchronous": "AsyncNodeClient",
     ".auditing.audit": "Audit",
+    ".auditing.batch_audit": "verify_batch_proof",
+    ".auditing.batch_result": "BatchAudit ImageProblem",
+    ".auditing.reproduction": "Reproduction",
     ".auditing.bulk_audit": "Audited",
     ".auditing.proof_files": "Proof verify_proof",
     ".base.checkpoint_status": "Checkpoints",

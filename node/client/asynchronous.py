@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
 from .auditing.audit import Audit, audit_hash, audit_image
+from .auditing.batch_result import BatchAudit
 from .auditing.bulk_audit import audit_each
 from .auditing.bulk_inputs import each_input, read_digest, read_target
 from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
+from .auditing.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
 from .auditing.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
@@ -132,20 +134,66 @@ class AsyncNodeClient:
         found = await in_thread(_read, image)
         return await self.api.registrations(found.pixel_hash or found.file_hash)
 
-    async def audit(self, image: Image) -> Audit:
-        """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted."""
+    async def audit(self, image: Image, *, regenerate: bool | None = None) -> Audit:
+        """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted.
+
+        A public image of the built-in `portraits` is also generated again, and the audit fails if it differs. With
+        `regenerate=True`, a `ClientError` is raised if that cannot be tried. False turns it off.
+        """
         keeper = self._trust_store()
         if isinstance(image, str):
-            return await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=keeper)
-        found = await in_thread(_read, image)
-        return await audit_image(self.api, found, trusted=self._trusted, keeper=keeper)
+            found = await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=keeper)
+        else:
+            found = await audit_image(
+                self.api, await in_thread(_read, image), trusted=self._trusted, keeper=keeper
+            )
+        return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
 
-    def audit_many(self, images: AuditSource | Iterable[AuditSource]) -> AsyncGenerator[Audited, None]:
+    def audit_many(
+        self, images: AuditSource | Iterable[AuditSource], *, regenerate: bool | None = None
+    ) -> AsyncGenerator[Audited, None]:
         """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
         An unreadable image yields a result with an error. The next images are read in the background.
+        `regenerate` is explained at `audit_batch`, which also checks that a batch folder is complete.
         """
-        return audit_each(self.api, each_input(images), trusted=self._trusted, keeper=self._trust_store())
+        audits = audit_each(self.api, each_input(images), trusted=self._trusted, keeper=self._trust_store())
+        return regenerate_each(self.api, audits, RegenerationPolicy(regenerate=regenerate))
+
+    async def audit_batch(
+        self,
+        batch: Path | Id,
+        *,
+        regenerate: bool | None = None,
+        on_image: Callable[[Audited], object] | None = None,
+        on_progress: Callable[[str, int, int], object] | None = None,
+    ) -> BatchAudit:
+        """Audit a batch as a whole. In a folder, find missing, foreign and misplaced images, and changed labels.
+
+        Args:
+            batch: a folder from `produce` or `fetch`, or the id of a batch or of one of its parts.
+            regenerate: True generates every image of the built-in `portraits` again, and fails for an image where
+                that cannot be tried. False generates none. Default: a random sample.
+            on_image: called with the result for each image.
+            on_progress: called with the step's name, the count done and the total.
+
+        Raises:
+            NotFoundError: the batch is not on the node's chain.
+            CheckFailedError: the node's answers about the batch are false.
+        """
+        from .auditing.batch_audit import BatchAuditor, find_batch
+
+        subject, keeper = batch if isinstance(batch, Path) else _read_id(batch), self._trust_store()
+        found = await find_batch(self.api, subject, self._outbox(), trusted=self._trusted, keeper=keeper)
+        auditor = BatchAuditor(
+            client=self.api,
+            trusted=self._trusted,
+            keeper=keeper,
+            policy=RegenerationPolicy(regenerate=regenerate),
+            on_image=on_image,
+            on_progress=on_progress,
+        )
+        return await auditor.audit(found, batch if isinstance(batch, Path) else None)
 
     async def detect(
         self,
@@ -155,6 +203,7 @@ class AsyncNodeClient:
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
         upload: bool = False,
+        regenerate: bool | None = None,
     ) -> Detected:
         """Check whether an image is marked or registered as AI-generated, and by whom. By default the node gets only hashes.
 
@@ -165,8 +214,9 @@ class AsyncNodeClient:
             trustmarks: a reader for Adobe's TrustMark watermark, which is not checked otherwise.
             upload: send the image to the node if it matches an unpublished one, so that the author's own node can
                 compare the two.
+            regenerate: whether a registered portrait is generated again; see `audit_batch`.
         """
-        detector = self._detector(roots, tsa_roots, trustmarks, upload=upload)
+        detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
         if isinstance(image, bytes):
             return await detector.detect(image, "image")
         return await detector.detect(await in_thread(read_image_file, image), str(image))
@@ -180,6 +230,7 @@ class AsyncNodeClient:
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
         upload: bool = False,
+        regenerate: bool | None = None,
     ) -> AsyncGenerator[Detected, None]:
         """Check many images for signs of AI generation, as `detect` does, and yield a result for each.
 
@@ -187,10 +238,17 @@ class AsyncNodeClient:
         or archive in which files were skipped, with the paths of the skipped files.
         """
         given = [images] if isinstance(images, Path | bytes | str) else images
-        return self._detector(roots, tsa_roots, trustmarks, upload=upload).detect_each(given, on_left_out)
+        detector = self._detector(roots, tsa_roots, trustmarks, upload=upload, regenerate=regenerate)
+        return detector.detect_each(given, on_left_out)
 
     def _detector(
-        self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None, *, upload: bool = False
+        self,
+        roots: bytes,
+        tsa_roots: bytes,
+        trustmarks: TrustMarkReader | None,
+        *,
+        upload: bool,
+        regenerate: bool | None,
     ) -> MarkDetector:
         from ...media.marks.facts.trust_lists import TrustLists
 
@@ -201,16 +259,23 @@ class AsyncNodeClient:
             network_id=self._trusted,
             keeper=self._trust_store(),
             upload=upload,
+            regenerate=regenerate,
         )
 
-    async def proof(self, image: Image | Audit) -> Proof:
+    async def proof(self, image: Image | Audit | BatchAudit) -> Proof:
         """Return a proof file with which others can verify that an image is registered, or that it is not.
+
+        Given the result of `audit_batch`, return the proof of that batch, for `verify_batch_proof`.
 
         Raises:
             NotFoundError: no proof is available; the message says why.
         """
-        from .auditing.proof_files import fetch_proof
+        from .auditing.proof_files import fetch_batch_proof, fetch_proof
 
+        if isinstance(image, BatchAudit):
+            return await fetch_batch_proof(
+                self.api, image.batch, trusted=self._trusted, keeper=self._trust_store()
+            )
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
 

@@ -7,10 +7,13 @@ it.
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from contextlib import aclosing
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .auditing.regenerator import RegenerationPolicy, Regenerator, map_ahead
 from .base.asyncio_bridge import in_thread
 from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
     from ...media.verdict.registry_search import Lookup
     from ...media.verdict.results import Detection
     from ...media.watermark.trustmark_reader import TrustMarkReader
+    from .auditing.reproduction import Reproduction
     from .auditing.trust_store import TrustStore
     from .base.low_level_client import NodeApi
 
@@ -37,6 +41,13 @@ class Detected:
     found: Detection | None
     exit_code: ExitCode
     error: str = ""
+    reproduction: Reproduction | None = None
+    """What came of generating the image again, or why that was not tried. None if no node was asked."""
+
+    @property
+    def regenerated(self) -> bool | None:
+        """Whether this machine got the same pixels from the registered model and seed. None if it did not try."""
+        return None if self.reproduction is None else self.reproduction.regenerated
 
 
 @dataclass(slots=True, kw_only=True)
@@ -50,6 +61,7 @@ class MarkDetector:
     keeper: TrustStore | None
     upload: bool = False
     """Whether an image is sent to the node if only the node can compare it with a registered one."""
+    regenerate: bool | None = None
     unreachable: str = ""
     """The message of the error with which connecting to the node failed; empty while the node responds.
 
@@ -60,13 +72,38 @@ class MarkDetector:
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
     ) -> AsyncGenerator[Detected, None]:
         """Check files, bytes, folders and archives for signs of AI generation, and yield a result for each image."""
+        with self._regenerator() as regenerator:
+            results = map_ahead(partial(self._regenerated, regenerator), self._check_each(given, on_left_out))
+            async with aclosing(results):
+                async for item in results:
+                    yield item
+
+    async def _check_each(
+        self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None
+    ) -> AsyncGenerator[Detected, None]:
         files = _each_file(given, on_left_out)
         while (item := await in_thread(next, files, None)) is not None:
             name, data = item
-            yield _unreadable(name, data) if isinstance(data, ClientError) else await self.detect(data, name)
+            yield _unreadable(name, data) if isinstance(data, ClientError) else await self._check(data, name)
 
     async def detect(self, data: bytes, name: str) -> Detected:
         """Check the bytes of one image file for signs of AI generation. `name` identifies it in the result."""
+        with self._regenerator() as regenerator:
+            return await self._regenerated(regenerator, await self._check(data, name))
+
+    def _regenerator(self) -> Regenerator:
+        return Regenerator(self.client, RegenerationPolicy(regenerate=self.regenerate))
+
+    async def _regenerated(self, regenerator: Regenerator, item: Detected) -> Detected:
+        if item.found is not None and (lookup := item.found.lookup) is not None:
+            result = await regenerator.check(lookup.judgement, is_copy=lookup.match is not None, is_file=True)
+            found = result.apply_to_detection(item.found)
+            item = replace(item, found=found, exit_code=found.finding.exit_code, reproduction=result)
+        if self.regenerate and not item.regenerated and item.exit_code is ExitCode.OK:
+            return replace(item, exit_code=ExitCode.FAILED)
+        return item
+
+    async def _check(self, data: bytes, name: str) -> Detected:
         from ...media.pixels.pixel_hashing import ImageRejected
         from ...media.verdict.detect import detect_image
         from ...media.verdict.results import Finding

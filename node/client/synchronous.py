@@ -51,6 +51,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     status = blocking(AsyncNodeClient.status)
     look_up = blocking(AsyncNodeClient.look_up)
     audit = blocking(AsyncNodeClient.audit)
+    audit_batch = blocking(AsyncNodeClient.audit_batch)
     detect = blocking(AsyncNodeClient.detect)
     proof = blocking(AsyncNodeClient.proof)
     compliance = blocking(AsyncNodeClient.compliance)
@@ -71,9 +72,11 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
 
         return self._run(run())
 
-    def audit_many(self, images: AuditSource | Iterable[AuditSource]) -> Iterator[Audited]:
+    def audit_many(
+        self, images: AuditSource | Iterable[AuditSource], *, regenerate: bool | None = None
+    ) -> Iterator[Audited]:
         """Audit many images and yield one result for each; see `AsyncNodeClient.audit_many`."""
-        yield from self._iterate(self._client.audit_many(images))
+        yield from self._iterate(self._client.audit_many(images, regenerate=regenerate))
 
     def detect_many(
         self,
@@ -84,6 +87,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
         upload: bool = False,
+        regenerate: bool | None = None,
     ) -> Iterator[Detected]:
         """Run `detect` on many images and yield one result for each; see `AsyncNodeClient.detect_many`."""
         yield from self._iterate(
@@ -94,6 +98,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
                 trustmarks=trustmarks,
                 on_left_out=on_left_out,
                 upload=upload,
+                regenerate=regenerate,
             )
         )
 

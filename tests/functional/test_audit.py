@@ -69,7 +69,10 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     assert run(["audit", str(path / "images" / "00000002.png"), *elsewhere]) == 8
     page = report(capsys)
     assert page.startswith("UNVOUCHED: you have no trust anchor for this chain\n")
-    assert "What to do: give the genesis file or the id of the network that you trust\n" in page
+    assert (
+        "What to do: give the genesis file or the id of the network that you trust, with --trust-network\n"
+        in page
+    )
     assert "not confirmed: give the network that you trust with --trust-network" in page
 
 

@@ -119,7 +119,8 @@ def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture
     assert "this is not the seed of the batch; pass the author's seed with --seed" in text
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None
     folder = str(faces["images"])
-    assert "--regenerate works with only one image" in refused(capsys, 3, "audit", folder, "--regenerate")
+    assert run(["audit", folder, "--regenerate"]) == 0
+    assert all("reproduced on this machine" in line for line in report(capsys).splitlines())
 
 
 def test_faces_of_a_generator_that_an_earlier_release_embedded_are_rendered_again(
@@ -172,8 +173,8 @@ def test_the_id_that_submit_prints_is_taken_by_retract_and_audit(
     assert run(["audit", batch["id"]]) == 7
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == ["VERIFIED", "VERIFIED", "WITHDRAWN", "VERIFIED"]
-    text = refused(capsys, 3, "audit", batch["id"], "--proof", str(tmp_path / "proof"))
-    assert "only one image, and this is a batch of 4" in text
+    assert run(["audit", batch["id"], "--proof", str(tmp_path / "proof")]) == 7
+    assert run(["verify", str(batch["images"].parent), str(tmp_path / "proof")]) == 7
 
 
 def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capture) -> None:

@@ -33,7 +33,7 @@ from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch
 from support.submitting import PAST_MS
-from tampering import absent, forgeries, honest
+from tampering import absent, batches, forgeries, honest
 from tampering.fields import Tampering, tamperings
 
 EXAMPLE = Path(__file__).parents[2] / "docs" / "examples" / "verify_proof.py"
@@ -180,6 +180,13 @@ class Check:
                 if asyncio.run(_audit(node, picture.pixel_hash, keeper, item.proof)) == Result.VERIFIED:
                     self.score.note("lies_believed", item.what)
 
+    def lie_about_batches(self) -> None:
+        """Audit portraits whose author, folder, node or proof file lies."""
+        for what, is_fooled in batches.attempts():
+            self.score.lies += 1
+            if is_fooled:
+                self.score.note("lies_believed", what)
+
 
 class Liar(NodeApi):
     """Hands out one proof file, whatever it is asked for."""
@@ -214,6 +221,7 @@ def run(files: Sequence[honest.Honest], *, every: int = 1) -> Score:
     check.tamper_absence(every)
     check.forge(files[0])
     check.lie(every)
+    check.lie_about_batches()
     return check.score
 
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from ....media.verdict.registry_search import Candidate, Lookup
     from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
+    from .reproduction import Reproduction
     from .trust_store import TrustStore
 
 __all__ = [
@@ -83,6 +84,19 @@ class Audit:
 
     None if only a hash was audited.
     """
+    reproduction: Reproduction | None = None
+    """What came of generating the image again, or why that was not tried. None for a saved proof of one image."""
+
+    @property
+    def regenerated(self) -> bool | None:
+        """Whether this machine got the same pixels from the registered model and seed. None if it did not try."""
+        return None if self.reproduction is None else self.reproduction.regenerated
+
+    def with_reproduction(self, found: Reproduction) -> Audit:
+        """Return this audit with the result of generating the image again, which can make it fail."""
+        judgement = None if self.judgement is None else found.apply(self.judgement)
+        result = self.result if judgement is None else judgement.result
+        return replace(self, result=result, judgement=judgement, reproduction=found)
 
     @property
     def primary(self) -> AuditedRegistration | None:

@@ -23,6 +23,7 @@ from .registration_evidence import PrefetchedVerifier
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
     from .audit import Audit
+    from .batch_result import ImageProblem
     from .bulk_inputs import AuditInput
     from .registration_evidence import PrefetchedEvidence
     from .trust_store import TrustStore
@@ -53,12 +54,20 @@ class Audited:
     audit: Audit | None
     error: ClientError | None = None
     """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
+    problem: ImageProblem | None = None
+    """In the audit of a batch, the most serious thing that is wrong with this image."""
+
+    @property
+    def is_unproven(self) -> bool:
+        """Whether the registration is valid, but generating the image again was required and could not be tried."""
+        audit = self.audit
+        return bool(audit and not audit.result.exit_code and audit.reproduction and audit.reproduction.error)
 
     @property
     def exit_code(self) -> ExitCode:
         """The exit code that `facechain audit` would return for this input alone."""
         if self.audit is not None:
-            return self.audit.result.exit_code
+            return ExitCode.FAILED if self.is_unproven else self.audit.result.exit_code
         return ExitCode.FAILED if self.error is None else self.error.exit_code
 
 

@@ -4,16 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from ....media.verdict.examine_image import AuditedImage, examine_image, hash_image
 from ..base.errors import UsageError
 
-__all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_small"]
+if TYPE_CHECKING:
+    from ....media.pixels.pixel_hashing import Pixels
+
+__all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_small", "registered_pixels"]
 
 
 def open_image(path: Path) -> AuditedImage:
     """Read and hash an image file. Raise UsageError if it is not an image, is too large or is damaged."""
     return read_image(read_image_file(path), str(path))
+
+
+def registered_pixels(image: AuditedImage | None, pixel_hash: bytes) -> Pixels | None:
+    """Decode an audited file again, since an audit keeps only hashes. Return None unless it has this pixel hash."""
+    try:
+        again = open_image(Path(image.path)) if image is not None and Path(image.path).is_file() else None
+    except (OSError, UsageError):
+        return None
+    return again.pixels if again is not None and again.pixel_hash == pixel_hash else None
 
 
 def read_image_file(path: Path) -> bytes:

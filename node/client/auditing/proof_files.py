@@ -15,6 +15,7 @@ from .image_reading import open_image, read_image
 from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import RegisteredBatch
     from ....consensus.audit.verify_absence import JudgedAbsence
     from ..base.low_level_client import NodeApi
     from .audit import Audit
@@ -27,7 +28,7 @@ class NoProof(NotFoundError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proof:
-    """A proof that an image is registered, or that it is not."""
+    """A proof that an image or a batch is registered, or that an image is not."""
 
     content: bytes
     """The bytes of the proof file, for `verify_proof` and `facechain verify`."""
@@ -64,6 +65,21 @@ async def fetch_proof(
     return Proof(content=content, absence=absence)
 
 
+async def fetch_batch_proof(
+    client: NodeApi, batch: RegisteredBatch, *, trusted: bytes | None, keeper: TrustStore | None
+) -> Proof:
+    """Fetch the proof file of a whole batch, if possible one that verifies with only the genesis file."""
+    from .registered_batch import read_registered_batch
+
+    parts = [part.id for part in batch.parts]
+    evidence = (
+        await read_registered_batch(client, parts, trusted=trusted, keeper=keeper, portable=True)
+    ).evidence
+    return Proof(
+        content=evidence.encode(), awaits_checkpoint=not all(part.evidence.links for part in evidence.parts)
+    )
+
+
 def verify_proof(
     image: Path | bytes,
     proof: Path | bytes,
@@ -89,6 +105,7 @@ def verify_proof(
         CheckFailedError: the headers are invalid, or belong to another network.
     """
     from ....consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
+    from ....consensus.audit.batch_evidence import is_batch_proof
     from ....consensus.base.errors import DecodeError
 
     folder = None if data_dir is None else DataDir(root=data_dir)
@@ -101,6 +118,8 @@ def verify_proof(
             name, data = str(proof), file.read(MAX_FILE_BYTES + 1)
     else:
         name, data = "proof", proof
+    if is_batch_proof(data):
+        raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
     try:
         if is_absence_file(data):
             return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=keeper)

@@ -1,0 +1,285 @@
+"""`audit`, `detect` and `verify` generate portraits again, and answer for whole batches."""
+
+import csv
+import io
+import json
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.consensus.payloads import Retract
+from facechain.gan.clusters import files as cluster_files
+from facechain.media.regeneration import load_portraits
+from facechain.node.client import ClientError, NodeClient
+from facechain.node.client.auditing import batch_audit, regenerator
+from facechain.node.client.auditing.batch_folder import CHARTS
+from support.chain import PRODUCER
+from support.commands import failure, output
+from support.onnx_generators import write_generator
+from support.portrait_batches import RECIPE, checkpoint, encoded, photograph, put, register
+
+BATCH = Path("batch")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def said(capsys, *arguments, code=0):
+    """Return all that a command printed, as one line."""
+    found = run(list(map(str, arguments)))
+    text = " ".join(" ".join(capsys.readouterr()).split())
+    assert found == code, text
+    return text
+
+
+def lines(capsys, *arguments, code=0):
+    found = run([*map(str, arguments), "--json"])
+    out, err = capsys.readouterr()
+    assert found == code, err
+    return [json.loads(line) for line in out.splitlines()]
+
+
+def table(name):
+    return list(csv.DictReader(Path(name).read_text().splitlines()))
+
+
+@pytest.mark.parametrize("command,result", [("audit", "failed"), ("detect", "altered")])
+def test_portrait_is_proven_and_smuggled_photograph_fails(node, capsys, command, result):
+    face, smuggled = map(str, register(node, BATCH, 2, instead={1: photograph()}).files)
+    text = said(capsys, command, face)
+    assert "same pixels from the registered seed, so they are no photograph" in text
+    assert "does not prove that the claim" not in text
+    assert "CC BY 4.0" in text
+    assert output(capsys, command, face)["regenerated"] is True
+    found = output(capsys, command, smuggled, code=2)
+    assert (found["result"], found["regenerated"], found["proven"]) == (result, False, False)
+    assert "the registered model does not give this image" in found["headline"]
+    assert output(capsys, command, smuggled, "--no-regenerate")["regenerated"] is None
+    assert [row["regenerated"] for row in lines(capsys, command, "batch/images", code=2)] == [True, False]
+    assert failure(capsys, command, face, "--regenerate", "--no-regenerate")[0] == 3
+
+
+def test_edited_copy_is_not_proven(node, capsys):
+    with Image.open(register(node, BATCH, 1).files[0]) as image:
+        image.save("copy.jpg", quality=95)
+    for command in ("audit", "detect"):
+        found = output(capsys, command, "copy.jpg", "--regenerate", code=2)
+        assert (found["result"], found["regenerated"]) == ("altered", None)
+
+
+def test_file_hash_is_proven_only_by_its_file(keeper, capsys):
+    batch = register(keeper, BATCH, 2, instead={1: photograph("JPEG")}, keep_pixel_hash=True)
+    honest, false = (record.file_hash.hex() for record in batch.records)
+    assert "was not compared" in said(capsys, "audit", false)
+    assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=2)
+    with NodeClient() as client:
+        client.ask(lambda api: api.put_objects([file.read_bytes() for file in batch.files]))
+    assert output(capsys, "audit", honest)["regenerated"] is True
+    assert output(capsys, "audit", false, code=2)["regenerated"] is False
+    assert output(capsys, "audit", batch.records[1].pixel_hash.hex())["regenerated"] is True
+
+
+@pytest.mark.parametrize(
+    "claims,why",
+    [
+        ({"public": False}, "seed of the batch is not published"),
+        ({"options": {}}, "does not show the options"),
+        ({"options": {"sampling": "later", "per_person": 1}}, "does not know the sampling rules"),
+        ({"model": b"x" * 32}, "run only with --regenerate"),
+    ],
+)
+def test_image_that_cannot_be_tried_stays_a_claim(node, capsys, claims, why):
+    (face,) = register(node, BATCH, 1, **claims).files
+    for arguments in (("audit", face), ("detect", face), ("audit", BATCH), ("audit", face.parent)):
+        text = said(capsys, *arguments)
+        assert why in text
+        assert "no photograph" not in text
+        assert run([*map(str, arguments), "--regenerate"]) in {2, 3}
+        capsys.readouterr()
+    with NodeClient() as client, pytest.raises(ClientError):
+        client.audit(face, regenerate=True)
+
+
+def test_missing_onnx_runtime_is_named(node, capsys, monkeypatch):
+    (face,) = register(node, BATCH, 1).files
+    load_portraits.cache_clear()
+    monkeypatch.setattr("facechain.media.anonymization.onnx_network._SESSIONS", {})
+    monkeypatch.setitem(sys.modules, "onnxruntime", None)
+    assert "Not proven: ONNX Runtime is not installed" in said(capsys, "audit", face)
+    assert failure(capsys, "audit", str(face), "--regenerate")[0] == 5
+
+
+def test_private_batch_is_proven_with_its_seed(node, capsys):
+    register(node, BATCH, 1, public=False)
+    assert "Proven:" in said(capsys, "audit", BATCH, "--regenerate", "--seed", RECIPE.seed.hex())
+
+
+def test_false_registration_by_another_key_does_not_fail_an_image(node, capsys):
+    image = str(register(node, BATCH, 1, instead={0: photograph()}, model=b"x" * 32).files[0])
+    register(node, Path("framed"), 1, instead={0: photograph()}, key=PRODUCER)
+    found = output(capsys, "audit", image)
+    assert (found["result"], found["regenerated"], found["severity"]) == ("verified", None, "caution")
+    said(capsys, "audit", "framed", code=2)
+    register(node, Path("own"), 2, instead={1: photograph()})
+    assert output(capsys, "audit", image, code=2)["regenerated"] is False
+
+
+def test_later_registration_can_prove_an_image(node, capsys):
+    false = RECIPE.options.details() | {"per_person": 1}
+    register(node, Path("first"), 2, options=false, key=PRODUCER)
+    assert output(capsys, "audit", str(register(node, BATCH, 2).files[1]))["proven"]
+
+
+def test_sample_is_counted_and_proves_no_batch(node, capsys, monkeypatch):
+    register(node, BATCH, 12)
+    for module in (batch_audit, regenerator):
+        monkeypatch.setattr(module, "SAMPLE_IMAGES", 1)
+    text = said(capsys, "audit", BATCH)
+    assert "only a random sample of 1 image was" in text
+    assert "no photograph" not in text
+
+    def sample():
+        return [row["regenerated"] for row in lines(capsys, "audit", BATCH)]
+
+    first = sample()
+    assert any(sample() != first for _ in range(10))
+    assert 1 <= output(capsys, "audit", "batch/images", "--out", "a.csv")["tried"] < 12
+    assert "12 registered, 12 present, 12 reproduced" in said(capsys, "audit", BATCH, "--regenerate")
+
+
+def test_folder_audit_names_each_bad_image(node, capsys):
+    batch = register(node, BATCH, 8, parts=2)
+    register(node, Path("other"), 1, instead={0: photograph()}, key=PRODUCER, model=b"x" * 32)
+    files = batch.files
+    files[0].unlink()
+    one, two = files[1].read_bytes(), files[2].read_bytes()
+    for file, data in zip(files[1:5], (two, one, photograph(), b"damaged"), strict=True):
+        file.write_bytes(data)
+    put(node, Retract(target=batch.parts[1], record=1, reason="bad"))
+    with Image.open(files[6]) as image:
+        again = encoded(image, compress_level=1)
+    files[6].write_bytes(again)
+    rows = [json.loads(line) | {"mine": 1} for line in (BATCH / "metadata.jsonl").read_text().splitlines()]
+    rows[7]["person"] = 99
+    (BATCH / "metadata.jsonl").write_text("\n".join(map(json.dumps, rows)))
+    (BATCH / "clustering").mkdir()
+    (BATCH / "clustering/notes.txt").write_bytes(photograph())
+    found = sorted(lines(capsys, "audit", BATCH, code=2), key=lambda row: row["subject"])
+    assert [row.get("problem") for row in found] == [
+        *(
+            "foreign",
+            "missing",
+            "misplaced",
+            "misplaced",
+            "foreign",
+            "unreadable",
+            "withdrawn",
+            None,
+            "relabelled",
+        )
+    ]
+    text = said(capsys, "audit", BATCH, code=2)
+    assert "missing images/00000000.png, images/00000003.png" in text
+    assert "not checked: mine" in text
+    assert "no photograph" not in text
+
+
+def test_withdrawn_and_erased_images_may_be_absent(keeper, capsys):
+    batch = register(keeper, BATCH)
+    put(keeper, Retract(target=batch.parts[0], record=0, reason="bad"))
+    assert "withdrawn images/00000000.png" in said(capsys, "audit", BATCH, code=7)
+    batch.files[0].unlink()
+    batch.files[1].rename("gone.png")
+    said(capsys, "audit", BATCH, code=1)
+    said(capsys, "erase", "gone.png", "--key", "sam", "--wait", "1")
+    assert "2 withdrawn or erased" in said(capsys, "audit", BATCH, "--proof", "p")
+    assert "2 withdrawn or erased" in said(capsys, "verify", BATCH, "p")
+    said(capsys, "retract", batch.parts[0].hex(), "--reason", "all bad", "--key", "sam", "--wait", "1")
+    assert "all bad" in said(capsys, "audit", BATCH, code=7)
+
+
+def test_id_of_a_part_or_group_gets_a_line_for_each_image(node, capsys):
+    batch = register(node, BATCH, 4, parts=2, instead={3: photograph()})
+    text = said(capsys, "audit", batch.parts[0].hex(), "--regenerate")
+    assert "part 1 of 2" in text
+    assert "The files were not compared" in text
+    for _ in range(2):
+        said(capsys, "audit", batch.group.hex(), "--out", "a.csv", code=2)
+        assert [row["regenerated"] for row in table("a.csv")] == ["true", "true", "true", "false"]
+    assert table("a.csv")[0]["terms"] == "CC BY 4.0"
+
+
+@pytest.mark.parametrize("subject", ["batch", "batch/images"])
+def test_saved_lines_do_not_stand_in_for_regenerating(node, capsys, subject):
+    register(node, BATCH, 2, instead={1: photograph()})
+    said(capsys, "audit", subject, "--out", "a.csv", "--no-regenerate")
+    for flag in ("--regenerate", "--no-regenerate"):
+        found = output(capsys, "audit", subject, "--out", "a.csv", flag, code=2)
+        assert found["results"] == {"verified": 1, "failed": 1}
+
+
+def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
+    batch = register(node, BATCH, 2, parts=2)
+    checkpoint(node)
+    said(capsys, "audit", BATCH, "--proof", "p")
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
+    for subject in (BATCH, "batch/images", batch.records[0].pixel_hash.hex()):
+        assert "--trust-network" in said(capsys, "audit", subject, code=8).partition("What to do")[2][:100]
+    monkeypatch.setenv("FACECHAIN_API", silent)
+    said(capsys, "verify", BATCH, "p", code=8)
+    verify = ("verify", BATCH, "p", "--regenerate", "--network", node.genesis.network_id.hex())
+    text = said(capsys, *verify)
+    assert "Proven:" in text
+    assert "Withdrawals of single images rest on the node's word" in text
+    assert "proof of a batch" in said(capsys, "verify", batch.files[0], "p", code=3)
+    said(capsys, *verify[:-1], "1" * 64, code=2)
+    batch.files[1].unlink()
+    assert [row["result"] for row in lines(capsys, *verify, code=1)] == ["verified", "not-found"]
+
+
+def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keeper, capsys):
+    generator = ("--generator", write_generator(Path("g.onnx")))
+    said(capsys, "produce", *generator, "--count", 5, "--micro-batch", 2, "--out", BATCH, "--no-submit")
+    shutil.copytree(BATCH, "unnamed")
+    assert "is not on this node's chain" in said(capsys, "audit", BATCH, code=1)
+    said(capsys, "submit", "--batch", BATCH, "--key", "sam", "--wait", 1)
+    text = said(capsys, "audit", BATCH, "--regenerate", *generator)
+    assert "5 reproduced" in text
+    assert "does not rule out a photograph" in text
+    assert "5 present, 0 reproduced" in said(capsys, "audit", "unnamed")
+    for name in ("images/00000004.png", "metadata.jsonl"):
+        Path("unnamed", name).unlink()
+    Path("unnamed/records.bin").write_bytes((BATCH / "records.bin").read_bytes()[:-70])
+    assert "1 image is missing" in said(capsys, "audit", "unnamed", code=1)
+
+
+def test_false_author_in_the_folder_is_pointed_out(node, capsys):
+    register(node, BATCH, 1, key=PRODUCER)
+    assert "Caution" not in said(capsys, "audit", BATCH)
+    named = BATCH / "registration.json"
+    named.write_text(named.read_text().replace(PRODUCER.public.hex(), "1" * 64))
+    text = said(capsys, "audit", BATCH)
+    assert "the folder names another" in text
+    assert f"registered by {PRODUCER.public.hex()}" in text
+
+
+def test_every_chart_of_produce_is_known():
+    names = (
+        value for value in vars(cluster_files).values() if isinstance(value, str) and value.endswith(".png")
+    )
+    assert {f"clustering/{name}" for name in names} == CHARTS
+
+
+def test_standard_input_takes_checksum_lines_but_no_empty_list(node, capsys, monkeypatch):
+    hashes = [record.file_hash.hex() for record in register(node, BATCH, 4).records]
+    listed = "{}  a b.png\r\n{} *b.png\n\\{}  c\\n.png\nSHA256 (d.png) = {}\n".format(*hashes)
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(listed.encode())))
+    assert [row["subject"] for row in lines(capsys, "audit", "-", "--no-regenerate")] == hashes
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"\n")))
+    assert "nothing to audit" in said(capsys, "audit", "-", code=3)
