@@ -13,7 +13,7 @@ from ..common.clustering_options import clustering_options, fit_default_clusters
 from ..common.declared_model_options import model_options
 from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
 from ..common.generator_options import batch_seed, report_ingest_statistics, seed_option
-from ..common.key_files_and_passphrases import ledger_key_info
+from ..common.key_files_and_passphrases import available_keys, ledger_key_info
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -518,7 +518,9 @@ def _check_options(
     from ...gan.provenance_records import is_statement_id
 
     if submit and key is None:
-        raise UsageError("no key to sign with", advice="add --key NAME, or --no-submit")
+        raise UsageError(
+            "no key to sign with", advice=f"add --key NAME, or --no-submit; {available_keys(data_dir)}"
+        )
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if model_statement is not None and not is_statement_id(model_statement):

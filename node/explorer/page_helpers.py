@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import shlex
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -15,6 +16,7 @@ from ..api.base.parameters import late_body
 from ..api.handlers.server_config_and_context import context_of
 from ..api.views.node_status import live_status
 from ..proofs.key_names import names_of
+from ..settings.value_types import PEER_PORT, Endpoint
 from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .rendering import render
 
@@ -34,6 +36,15 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
 def node_url(request: web.Request) -> str:
     """Return this node's address for a command that visitors copy. The page's script corrects it behind a proxy."""
     return shlex.quote(f"{request.scheme}://{request.host}")
+
+
+def peer_address(request: web.Request) -> str:
+    """Return this node's address for `--peers`. If it listens on all addresses, that has the visited host."""
+    address = context_of(request).node.status().peer_address
+    host, port = ("", PEER_PORT) if address is None else (address.host, address.port)
+    if host in {"", "0.0.0.0", "::"}:  # noqa: S104 - nothing is bound here
+        host = re.sub(r":[0-9]*$", "", request.host).strip("[]")
+    return shlex.quote(str(Endpoint(host=host, port=port)).removesuffix(f":{PEER_PORT}"))
 
 
 def root_of(request: web.Request) -> str:

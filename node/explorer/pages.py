@@ -38,7 +38,7 @@ from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held, newest_faces
 from .network_activity import chain_activity, waiting_statements
-from .page_helpers import Page, as_page, node_url, root_of, show_page
+from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
 from .rendering import static_files
 from .search import find, find_models
 from .thumbnails import add_thumbnails
@@ -229,6 +229,7 @@ async def network(request: web.Request) -> web.Response:
         activity=await context.reader.view(lambda snapshot: chain_activity(snapshot, request.app[CATALOGUE])),
         waiting=waiting_statements(context.node),
         checkpoint=stored["checkpoint"],
+        peer_address=peer_address(request),
         roles=roles,
         proposals=proposals["proposals"],
         peers=[peer_view(peer) for peer in context.node.peers()],

@@ -72,9 +72,9 @@ class UploadedFiles(HashedFiles):
             self.damaged.add(digest, None)
         return data
 
-    def check(self, digest: bytes) -> None:
-        """Set a local file aside if it is damaged."""
-        self._local.get(digest)
+    def check(self, digest: bytes) -> int:
+        """Set a local file aside if it is damaged. Return its size if it is intact, and otherwise 0."""
+        return len(self._local.get(digest) or b"")
 
     def _set_aside(self, digest: bytes) -> None:
         path = Path(self.path(digest))

@@ -53,6 +53,7 @@ def test_the_only_key_signs_and_several_are_listed(keeper, data_dir, tmp_path, c
     command = ["submit", "--batch", str(images(tmp_path / "images"))]
     assert "has the keys sam, stranger" in failure(capsys, *command)[1]
     (data_dir / "keys/stranger.pem").unlink()
+    assert "has the key sam" in failure(capsys, "produce", "--count", "1", "--out", str(tmp_path / "out"))[1]
     assert run(command) == 0
     assert "signing with sam, the only key" in capsys.readouterr().err
     (data_dir / "keys/sam.pem").unlink()

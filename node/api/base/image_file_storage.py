@@ -26,6 +26,7 @@ from ...image_store.operator_hidden import HiddenImages
 from ...image_store.s3_bucket import StorageUnavailable
 from ...image_store.uploaded import UploadedFiles
 from ...keys.image_encryption import MAGIC, is_encrypted_image
+from ...sync.byte_rate_limit import ByteAllowance
 from .error_responses import ApiProblem
 from .limits import (
     BUCKET_WRITES_AT_ONCE,
@@ -41,6 +42,9 @@ PARALLEL_CHECK_BYTES: Final = 2**14
 """Files of at least this mean size are checked in several threads. For smaller ones, threads contend for the GIL."""
 CHECK_SECONDS: Final = 2.0
 """How long the node checks stored files for damage before it tells a client which files it need not upload."""
+CHECK_BURST_BYTES: Final = 1 << 30
+CHECK_BYTES_PER_SECOND: Final = 1 << 20
+"""Limits those checks on average, because a producer asks about its recent batches again and again."""
 
 _log = logging.getLogger(__name__)
 
@@ -97,6 +101,7 @@ class ImageFileStore:
         self._quota_bytes = quota_bytes
         self._lock = threading.Lock()
         self._writing_bytes = 0
+        self._checks = ByteAllowance(CHECK_BURST_BYTES, CHECK_BYTES_PER_SECOND, time.monotonic())
         self._is_warned = self._is_refusing = False
         self.is_at_peer: Callable[[bytes], bool] = lambda _digest: False
         """Returns whether a missing published file can probably be fetched on demand."""
@@ -179,9 +184,9 @@ class ImageFileStore:
             self.promises += 1
         here, deadline = self.files.among(digests), time.monotonic() + CHECK_SECONDS
         for digest in here:
-            if time.monotonic() > deadline:
+            if (now := time.monotonic()) > deadline or not self._checks.has_left(now):
                 break
-            self.files.check(digest)
+            self._checks.take(self.files.check(digest))
         return here - self.files.damaged.digests
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:

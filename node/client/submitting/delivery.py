@@ -67,6 +67,9 @@ number.
 SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """A node's error codes for a statement with the wrong sequence number, which is then signed again."""
 
+KEPT_BACK: Final = "not asked for"
+"""The reason in a receipt for files that the user chose not to upload."""
+
 RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
 pause = asyncio.sleep
@@ -96,7 +99,7 @@ class BatchDelivery:
 
         `folder` is the batch's images if they are already loaded; otherwise they are read from disk again for
         the upload. `with_objects` says whether to upload the image files; None keeps the choice of the
-        original submission. `lineage` is a public key followed by the keys that were rotated to it. If the
+        last submission. `lineage` is a public key followed by the keys that were rotated to it. If the
         batch's author is among them, the first of them signs, and statements by any of them are reused.
         """
         self._lineage = lineage
@@ -183,7 +186,6 @@ class BatchDelivery:
             for part in self.parts
         )
         self._objects: dict[str, Any] = dict(before["objects"]) if before else {"sent": 0}
-        self._has_sent = False
         self._update_receipt()
 
     def _bind_to_network(self, genesis: Genesis) -> Draft:
@@ -275,6 +277,8 @@ class BatchDelivery:
     async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
         """Ask nodes to erase those images of one statement (`part`) that the user erased before the batch was sent."""
         erased = await in_thread(self._erasures.hashes)  # `erase` may run while this batch is being sent
+        if part.records_root in erased and item.id is not None:
+            await self._erasures.send(self._client, self._author, part.records_root, Erasure(batch=item.id))
         for record, digest in enumerate(part.payload.records.file_hashes() if erased else ()):
             if digest in erased and item.id is not None:
                 request = Erasure(batch=item.id, record=record)
@@ -400,7 +404,6 @@ class BatchDelivery:
 
     async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement, retrying after the node's `Retry-After` until the deadline."""
-        self._has_sent = True
         while True:
             try:
                 return await self._client.submit(statement)
@@ -432,21 +435,22 @@ class BatchDelivery:
 
     async def _send_objects(self) -> None:
         draft = self.draft
-        wanted = draft.with_objects if self._with_objects is None else self._with_objects
+        # The draft has the choice of the first submission, and a later one may have changed it.
+        was_wanted = self._objects.get("skipped") != KEPT_BACK and (
+            draft.with_objects or self._objects != {"sent": 0}
+        )
+        wanted = was_wanted if self._with_objects is None else self._with_objects
         leaves = draft.public or draft.sealed
         if not leaves or not wanted:
-            self._objects = {"sent": 0, "skipped": "not asked for" if leaves else "a private batch"}
+            self._objects = {"sent": 0, "skipped": KEPT_BACK if leaves else "a private batch"}
             return
         erased = await in_thread(self._erasures.hashes)
+        erased = erased.union(
+            *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
+        )
         if draft.publication is Publication.UNPUBLISHED:
             files = frozenset(self._group.records().file_hashes()) - erased
             self._objects = await send_references(self._client, draft, files, self._folder, self._author())
-            return
-        # Skip a finished upload, with two exceptions. Encrypted files are always checked, because viewers
-        # need them. And a node that lacked a statement may lack the images too: it is another node, or has
-        # deleted them as stray.
-        is_done = self._objects.get("sent") and not self._objects.get("skipped")
-        if is_done and not draft.sealed and not self._has_sent:
             return
         self._objects = {
             "sent": 0,
@@ -461,6 +465,7 @@ class BatchDelivery:
             self._on_progress,
             content_key=await in_thread(self._content_key) if draft.sealed else None,
             erased=erased,
+            is_repeat=self._was_complete or any(item.reused for item in self._part_items),
         )
 
     def _content_key(self) -> bytes:

@@ -117,6 +117,7 @@ async def erase(
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     sent = await _send(client, author, requests, withheld)
+    await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
     if wait:
         sent = [
             await client.wait(item.id, confirmations=wait, timeout_seconds=deadline - clock())
@@ -144,6 +145,22 @@ async def _send(
             statement = sent[requests.index(item.request)].id
             await in_thread(item.erasures.keep_sent, item.file_hash, item.request, statement)
     return sent
+
+
+def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
+    """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
+    from ....consensus.image_records import RECORD_BYTES, Records
+
+    erasures = PendingErasures(outbox.root)
+    for group in outbox.groups():
+        with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
+            end = 0
+            for part in (group.receipt() or {}).get("parts", ()):
+                start, end = end, end + part["images"] * RECORD_BYTES
+                for request in (item for item in sent if item.batch.hex() == part["id"]):
+                    records = Records(group.records().packed[start:end])
+                    name = records.root() if request.record is None else records[request.record].file_hash
+                    erasures.keep_sent(name, request, sent[request].id)
 
 
 async def _withhold(images: list[WaitingImage]) -> list[WaitingImage]:

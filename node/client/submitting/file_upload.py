@@ -17,9 +17,10 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from ....consensus.withhold_or_erase_requests import FileState
 from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
+from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused, NotANode
 
 if TYPE_CHECKING:
@@ -63,41 +64,33 @@ async def send_objects(
     *,
     content_key: bytes | None = None,
     erased: frozenset[bytes] = frozenset(),
+    is_repeat: bool = False,
 ) -> dict[str, Any]:
     """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
 
-    Files whose hashes are in `erased` are left out. Return a summary with these keys, of which only the first
-    is always present:
+    Files whose hashes are in `erased` are left out. If the batch was registered before (`is_repeat`), so are
+    those that were erased or withdrawn since. Of the returned summary, only the first key is always present:
 
     - `sent`: the number of the batch's files that the node now has.
     - `failed`: the number that it still lacks.
     - `skipped`: the reason why it lacks them.
     - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
     """
-    from ..batch.batch_reader import read_image_files
-
-    hashes = records.file_hashes()
-    unique = [digest for digest in dict.fromkeys(hashes) if digest not in erased]
+    unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
     upload = _Upload(client, len(unique), on_progress)
     try:
         missing = await client.missing_objects(unique) if unique else frozenset()
+        if missing and is_repeat and (removed := await removed_files(client, missing)):
+            missing, erased = missing - removed, erased | removed
+            unique = [digest for digest in unique if digest not in removed]
+            upload = _Upload(client, len(unique), on_progress)
         if missing is not None:
             upload.count(len(unique) - len(missing))
             if not missing:
                 return upload.result()
         if folder is None:
             folder = await read_again(draft)
-        is_same, read = folder.records == records, read_image_files
-        if erased and content_key is None:  # the user may have deleted the erased files too
-            hashes = folder.records.file_hashes()
-            is_same = set(unique) <= set(hashes)
-        if content_key is not None:
-            from ..batch.encryption import read_encrypted_files
-
-            is_same = folder.manifest_hash == draft.manifest_hash
-            read = partial(read_encrypted_files, content_key)
-        if not is_same:
-            raise ClientError(f"{draft.path} now contains a different batch")
+        hashes, read = _file_reader(draft, records, folder, content_key, remaining=unique if erased else None)
         upload.names = dict(zip(hashes, folder.names, strict=True))
         if missing is None:
             await upload.run(([file] for file in read(folder, wanted=frozenset(unique))), UPLOADS_AT_ONCE)
@@ -109,6 +102,45 @@ async def send_objects(
         upload.stop(error)
     await upload.recount(unique)
     return upload.result()
+
+
+def _file_reader(
+    draft: Draft,
+    records: Records,
+    folder: BatchFolder,
+    content_key: bytes | None,
+    *,
+    remaining: list[bytes] | None,
+) -> tuple[list[bytes], Callable[..., Iterator[_File]]]:
+    """Return the registered hashes of the files in `folder`, and the function that reads them for the upload.
+
+    If files were erased, `remaining` has the others. Raise ClientError if the folder has another batch.
+    """
+    from ..batch.batch_reader import read_image_files
+
+    hashes, is_same, read = records.file_hashes(), folder.records == records, read_image_files
+    if content_key is not None:
+        from ..batch.encryption import read_encrypted_files
+
+        is_same = folder.manifest_hash == draft.manifest_hash
+        read = partial(read_encrypted_files, content_key)
+    elif remaining is not None:  # the user may have deleted the erased files too
+        hashes = folder.records.file_hashes()
+        is_same = set(remaining) <= set(hashes)
+    if not is_same:
+        raise ClientError(f"{draft.path} now contains a different batch")
+    return hashes, read
+
+
+async def removed_files(client: NodeApi, digests: frozenset[bytes]) -> frozenset[bytes]:
+    """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
+    try:
+        found = await client.find(list(digests))
+    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
+        return frozenset()
+    return frozenset(
+        item.hash for item in found if item.file_state in {FileState.ERASED, FileState.WITHDRAWN}
+    )
 
 
 async def read_again(draft: Draft) -> BatchFolder:

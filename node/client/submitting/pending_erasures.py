@@ -1,9 +1,11 @@
 """Remembers which images the user erased while they still waited on the local disk (the outbox) to be submitted.
 
 The file of such an image is never uploaded. The image is registered all the same, and an erasure request
-follows its registration, so that nodes also refuse the file from anyone else.
+follows its registration, so that nodes also refuse the file from anyone else. The erasure of a batch that was
+already in a block is remembered too, because a reorganisation can undo both, and the batch is then sent again.
 
     OUTBOX/erasures/FILE_HASH    empty until the request is sent; then the ids of the batch and of the request
+    OUTBOX/erasures/ROOT         the same for a whole batch, by the Merkle root of its records
 """
 
 from __future__ import annotations
