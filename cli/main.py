@@ -44,6 +44,7 @@ _SECTIONS: Final = {
         "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
         "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
+        "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
         "cli.registry.submit:submit": "Register a batch of images on the chain.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
         "cli.registry.erase:erase": "Delete the files of registered images from all nodes.",

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from .compliance.report import Compliance
     from .decrypting import SavedImages
     from .detecting import Detected
+    from .fetching.results import FetchedBatch
     from .keys import read_key, read_view_key
     from .marking.asynchronous import AsyncMarkingClient
     from .marking.queue import BacklogFullError
@@ -92,6 +93,7 @@ __all__ = [
     "Detection",
     "ErasureReceipt",
     "Event",
+    "FetchedBatch",
     "Finding",
     "Genesis",
     "ImageProblem",
@@ -165,6 +167,7 @@ _MODULES = {
     ".compliance.report": "Compliance",
     ".decrypting": "SavedImages",
     ".detecting": "Detected",
+    ".fetching.results": "FetchedBatch",
     ".keys": "read_key read_view_key",
     ".marking.asynchronous": "AsyncMarkingClient",
     ".marking.queue": "BacklogFullError",

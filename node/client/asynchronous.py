@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from .base.responses import NodeStatus, StatementStatus
     from .compliance.report import Compliance
     from .decrypting import DecryptionKey, SavedImages
+    from .fetching.results import FetchedBatch
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
@@ -278,6 +279,30 @@ class AsyncNodeClient:
             )
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
+
+    async def fetch(
+        self, batch: Id, folder: Path, *, on_progress: Progress = lambda _step, _done, _total: None
+    ) -> FetchedBatch:
+        """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
+
+        Portraits that the node lacks are generated from the seed. Withdrawn and erased images are left out.
+
+        Args:
+            batch: the id of a batch, of a group of parts, or of one part.
+            folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
+            on_progress: called from other threads with the step's name, the count done and the total.
+
+        Raises:
+            NotFoundError: the batch is not on the node's chain.
+            CheckFailedError: the node's evidence is false, or the client does not trust its network.
+            RefusedError: the batch is not published, is withdrawn or pruned, or the folder holds other files.
+        """
+        from .fetching.fetch import fetch_batch
+
+        keeper = self._trust_store()
+        return await fetch_batch(
+            self.api, _read_id(batch), Path(folder), keeper=keeper, on_progress=on_progress
+        )
 
     async def compliance(
         self,

@@ -54,6 +54,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     audit_batch = blocking(AsyncNodeClient.audit_batch)
     detect = blocking(AsyncNodeClient.detect)
     proof = blocking(AsyncNodeClient.proof)
+    fetch = blocking(AsyncNodeClient.fetch)
     compliance = blocking(AsyncNodeClient.compliance)
     submit = blocking(AsyncNodeClient.submit)
     dry_run = blocking(AsyncNodeClient.dry_run)

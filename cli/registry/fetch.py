@@ -1,0 +1,112 @@
+"""`facechain fetch` gets a published batch from a node as a data set, checked against the chain."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    folder_option,
+    json_option,
+    trust_network_option,
+)
+from ..common.output import emit, facts, plain, say
+from ..common.progress import bars
+from ..common.trusted_network import node_client
+
+if TYPE_CHECKING:
+    from ...node.client.fetching.results import FetchedBatch
+    from ...node.settings.data_dir import DataDir
+
+
+@click.command(
+    epilog=examples(
+        "facechain fetch 9c1e…47 --out faces/ --api https://node.example --trust-network genesis.json"
+    )
+)
+@click.argument("batch_id")
+@folder_option("--out", cls=LongNameOption, required=True, metavar="FOLDER", help="Folder for the data set.")
+@trust_network_option
+@api_option
+@data_dir_option
+@json_option
+def fetch(
+    *, batch_id: str, out: Path, trust_network: str | None, api: str, data_dir: DataDir, as_json: bool
+) -> int:
+    """Download a published batch as a data set, with its labels and card.
+
+    BATCH_ID is the id of a batch, of a group of parts, or of one part. Each file is checked against the chain.
+    Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
+    To continue after a stop, or to update the folder, run the command again.
+
+    The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
+    or disputed, and 8 if you have no trust anchor for the node's chain.
+    """
+    from ...node.client.base.node_url import without_credentials
+
+    with bars() as progress, node_client(api, data_dir, trust_network) as node:
+        fetched = node.fetch(batch_id, out, on_progress=progress)
+    for warning in fetched.warnings:
+        say(f"warning: {warning}")
+    emit(fetched.to_json(), as_json=as_json, lines=[_headline(fetched), "", *facts(_facts(fetched))])
+    if fetched.missing:
+        say("To get the missing images, run this command again later, or with another node.")
+    elif fetched.is_complete and not as_json:
+        command = ["facechain", "audit", str(out), "--api", without_credentials(api)]
+        trust = [] if trust_network is None else ["--trust-network", trust_network]
+        say(f"Fetching does not prove that the images are synthetic. Next: {shlex.join(command + trust)}")
+    return fetched.exit_code
+
+
+def _headline(fetched: FetchedBatch) -> str:
+    from ...consensus.audit.combine_registrations import Result
+
+    state = "FETCHED" if fetched.is_complete else "INCOMPLETE"
+    if fetched.failed or fetched.registration is not Result.VERIFIED:
+        state = "FAILED" if fetched.failed else fetched.registration.upper()
+    return f"{state}: {fetched.images:,} of {fetched.registered:,} registered images are in {fetched.path}"
+
+
+def _facts(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:
+    from ...media.files.image_finder import join_names
+
+    yield "batch", fetched.batch.hex()
+    yield "author", " ".join(filter(None, (fetched.author_name, fetched.author.hex())))
+    yield "model", fetched.model or "not recorded"
+    yield "terms", fetched.terms or "not stated"
+    yield "downloaded", f"{fetched.downloaded:,}"
+    for name, count, meaning in (
+        ("generated", fetched.generated, "from the seed, because the node did not send them"),
+        ("kept", fetched.kept, "from an earlier run"),
+        ("other bytes", fetched.matched_by_pixels, "with the registered pixels, but not the registered file"),
+        (
+            "file hash only",
+            fetched.matched_by_file,
+            "in lossy formats, whose pixels could not be confirmed here",
+        ),
+    ):
+        if count:
+            yield name, f"{count:,} {meaning}"
+    for name, images in (("withdrawn", fetched.withdrawn), ("erased", fetched.erased)):
+        if images:
+            yield name, f"{len(images):,}, according to the node: {join_names(images)}"
+    if fetched.missing:
+        yield "missing", f"{len(fetched.missing):,}: {join_names(fetched.missing)}"
+    for reason in dict.fromkeys(fetched.failed.values()):
+        yield (
+            "failed",
+            f"{join_names([name for name, why in fetched.failed.items() if why == reason])}: {reason}",
+        )
+    yield "labels", plain(fetched.labels)
+    if fetched.missing_labels:
+        yield "missing labels", f"{plain(fetched.missing_labels)}, which only the author has"
+    elif set(fetched.labels) <= {"cluster"}:
+        yield "missing labels", "any others, which only the author would have"
