@@ -68,10 +68,18 @@ class Signer:
             builder.sign(native, media_type, io.BytesIO(data), draft)
         except c2pa.C2paError as error:
             raise SigningError(f"the manifest was not signed: {error}").with_values(got=str(error)) from error
-        stamp = None if self._authority is None else self._authority.stamp
-        signed = finish_manifest(draft.getvalue(), sign, stamp)
+        if self._authority is not None:
+            return self._authority.with_valid_stamp(partial(self._stamped, draft.getvalue(), sign))
+        signed = finish_manifest(draft.getvalue(), sign, None)
         self._read_back(signed)
         return signed
+
+    def _stamped(
+        self, draft: bytes, sign: Callable[[bytes], bytes], stamp: Callable[[bytes], bytes]
+    ) -> bytes | None:
+        """Return the signed file with a time stamp, or None if the C2PA library rejects the token."""
+        signed = finish_manifest(draft, sign, stamp)
+        return signed if "time" in self._read_back(signed) else None
 
     def _current(self) -> tuple[Any, Callable[[bytes], bytes]]:
         """Load the certificate again if it was renewed, and raise an error if it has expired.
@@ -91,8 +99,8 @@ class Signer:
             self.certificates.remind_of_expiry()
             return self._native, self._command or partial(_sign_with_key, self._key, self.certificates)
 
-    def _read_back(self, signed: bytes) -> None:
-        """Raise SigningError unless the C2PA library finds the newest manifest of the file `signed` valid."""
+    def _read_back(self, signed: bytes) -> dict[str, Any]:
+        """Return what the C2PA library says of the newest manifest's signature. Raise SigningError if it is invalid."""
         try:
             store = read_store(signed, self._context)
             faults = ("no manifest",) if store is None else store.own_faults
@@ -103,8 +111,7 @@ class Signer:
                 f"the new manifest is not valid when it is read back: {', '.join(faults)}",
                 hint="check the certificate with 'facechain certificate check', and upgrade c2pa-python",
             )
-        if self._authority is not None and "time" not in store.active.get("signature_info", {}):
-            raise self._authority.error("answered with a time stamp that is not valid")
+        return dict(store.active.get("signature_info", {}))
 
 
 @contextmanager

@@ -8,10 +8,12 @@ from __future__ import annotations
 import base64
 import hashlib
 import http.client
+import logging
 import math
 import secrets
 import time
 import urllib.request
+from collections.abc import Callable, Sequence
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
@@ -22,19 +24,22 @@ ANSWER_SECONDS: Final = 10.0
 PAUSE_SECONDS: Final = 5.0
 """After a time stamp request has timed out, further requests fail at once for this long, instead of each waiting."""
 DEMOTED_SECONDS: Final = 60.0
-"""After that pause, a silent authority is for this long asked only if all others fail."""
+"""After that pause, a silent authority is for this long asked only if all others fail. So is one whose token was invalid."""
 FIRST_RETRY_SECONDS: Final = 0.2
 """The wait before busy authorities are asked again. It doubles each time."""
 BUSY_STATUSES: Final = frozenset({408, 429, 500, 502, 503, 504})
 ANSWER_BYTES_MAX: Final = 2**16
 
 _HINT: Final = "try again later, or name another authority"
+_INVALID: Final = "answered with a time stamp that is not valid"
 _SEQUENCE: Final = 0x30
 _VERSION: Final = bytes.fromhex("020101")
 _SHA256: Final = bytes.fromhex("300d06096086480165030402010500")
 _WITH_CERTIFICATES: Final = bytes.fromhex("0101ff")
 _GRANTED: Final = (bytes.fromhex("020100"), bytes.fromhex("020101"))
 """The statuses "granted" and "granted with modifications", in DER (RFC 3161, section 2.4.2)."""
+
+_log = logging.getLogger(__name__)
 
 
 class TimeStampError(SigningError):
@@ -59,9 +64,35 @@ class TimeStampAuthorities:
 
         Each authority is asked once. Those that were busy are then asked again, until `ANSWER_SECONDS` have passed.
         """
+        return self._ask(message, invalid=())[1]
+
+    def with_valid_stamp(self, finish: Callable[[Callable[[bytes], bytes]], bytes | None]) -> bytes:
+        """Call `finish` with a function like `stamp`, and return its result.
+
+        `finish` returns None if the token proves invalid. It is then called again, for the remaining authorities.
+        """
+        asked: list[TimeStampAuthority] = []
+
+        def stamp(message: bytes) -> bytes:
+            authority, token = self._ask(message, invalid=asked)
+            asked.append(authority)
+            return token
+
+        while (finished := finish(stamp)) is None:
+            asked[-1].demote()
+            if len(asked) == len(self._authorities):
+                raise self.error(_INVALID)
+        for authority in asked[:-1]:
+            _log.warning("warning: %s, so %s was used", authority.error(_INVALID).message, asked[-1].name)
+        return finished
+
+    def _ask(
+        self, message: bytes, *, invalid: Sequence[TimeStampAuthority]
+    ) -> tuple[TimeStampAuthority, bytes]:
         deadline, pause = time.monotonic() + ANSWER_SECONDS, FIRST_RETRY_SECONDS
-        due = dict.fromkeys(sorted(self._authorities, key=lambda item: item.was_silent), 0.0)
-        errors: dict[TimeStampAuthority, TimeStampError] = {}
+        errors = {item: item.error(_INVALID) for item in invalid}
+        ranked = sorted(self._authorities, key=lambda item: item.is_demoted)
+        due = {item: 0.0 for item in ranked if item not in errors}
         while due:
             authority = min(due, key=due.__getitem__)
             start, seconds = max(due.pop(authority), time.monotonic()), ANSWER_SECONDS
@@ -71,7 +102,7 @@ class TimeStampAuthorities:
                 time.sleep(max(0.0, start - time.monotonic()))
                 pause *= 2
             try:
-                return authority.stamp(message, timeout_seconds=seconds)
+                return authority, authority.stamp(message, timeout_seconds=seconds)
             except TimeStampError as error:
                 errors[authority] = error
                 if isinstance(error, AuthorityBusyError):
@@ -81,8 +112,8 @@ class TimeStampAuthorities:
         raise TimeStampError("; ".join(error.message for error in errors.values()), hint=_HINT)
 
     def error(self, reason: str) -> TimeStampError:
-        """Return an error that reads "the time stamp authority URL or URL `reason`"."""
-        names = " or ".join(item.name for item in self._authorities)
+        """Return an error that reads "the time stamp authority URL and URL `reason`"."""
+        names = " and ".join(item.name for item in self._authorities)
         return TimeStampError(f"the time stamp authority {names} {reason}", hint=_HINT)
 
 
@@ -114,9 +145,13 @@ class TimeStampAuthority:
         return self._url.partition("?")[0]
 
     @property
-    def was_silent(self) -> bool:
-        """Whether a request has timed out lately."""
+    def is_demoted(self) -> bool:
+        """Whether a request has timed out lately, or given an invalid token."""
         return time.monotonic() < self._paused_until + DEMOTED_SECONDS
+
+    def demote(self) -> None:
+        """Let the other authorities go first for a while."""
+        self._paused_until = max(self._paused_until, time.monotonic())
 
     def stamp(self, message: bytes, *, timeout_seconds: float | None = None) -> bytes:
         """Ask once for a time stamp token for `message`, and return it in DER. Raise TimeStampError if there is none."""

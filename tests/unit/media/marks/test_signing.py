@@ -166,6 +166,21 @@ def test_an_answer_that_is_no_valid_time_stamp_is_refused(tmp_path, spoil):
 
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
+@pytest.mark.parametrize("ending", [bytes(4), b""], ids=["wrong signature", "cut off"])
+def test_a_second_authority_takes_over_after_an_invalid_token(tmp_path, caplog, ending):
+    answer = time_stamps(tmp_path)
+    with (
+        Listener(lambda request: answer(request)[:-4] + ending) as invalid,
+        Listener(answer) as sound,
+        marker(time_stamp_url=f"{invalid.url} {sound.url}") as mark,
+    ):
+        for _ in range(2):
+            assert read_marks(mark(picture()))["manifest"]["time"]
+    assert (len(invalid.asked), len(sound.asked)) == (1, 2)
+    assert caplog.text.count(f"{invalid.url} answered with a time stamp that is not valid") == 1
+
+
+@pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl stamps the time")
 def test_a_time_stamp_for_another_request_is_refused(tmp_path):
     answer = time_stamps(tmp_path)
     with Listener(lambda _: answer(replaying.asked[0])) as replaying:
