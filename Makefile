@@ -1,7 +1,7 @@
 # Each target makes its own virtual environment (.venv) when it is missing or older than pyproject.toml or
 # constraints.txt, which says the version of every package in it: a new release of one changes nothing here.
 # Needs Python 3.11 or newer and a package index; nothing else. `make` alone lists the targets.
-#   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is new enough)
+#   PYTHON=…     the interpreter to make .venv with (default: the first of python3, python3.13 … that is 3.11 to 3.14)
 #   PIP_ARGS=…   more arguments for pip, for example another index with a smaller build of torch
 #   ARGS=…       more arguments for pytest (make test, make test-fast) or the demo (make demo)
 #   WORKERS=…    processes of make test (default: two more than there are cores, at most 8)
@@ -42,6 +42,13 @@ BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
   || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
+
+SYSTEM := $(shell uname -s)
+ifneq ($(SYSTEM),Linux)
+ifneq ($(filter test test-fast coverage,$(MAKECMDGOALS)),)
+$(error the tests need Linux, and this is $(SYSTEM); run them in a container or a virtual machine)
+endif
+endif
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
@@ -166,27 +173,39 @@ clean: ## remove the virtual environment, builds and caches
 	@rm -rf $(VENV) $(LOWEST) build dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis
 	@find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +
 
+# A Python for which ONNX Runtime has wheels is preferred, as in the marker of pyproject.toml.
+HAS_ONNX_RUNTIME := import platform, sys; is_intel_mac = (sys.platform, platform.machine()) == ("darwin", "x86_64"); \
+  sys.exit(not (3, 11) <= sys.version_info < (3, 14 if is_intel_mac else 15))
+
 # What pip has to say goes to stderr: the last line of `make demo` on stdout is the demo's.
 $(VENV)/bin/python:
 	@python='$(PYTHON)'; \
 	if [ -z "$$python" ]; then \
 	  for name in python3 python3.13 python3.12 python3.11 python3.14; do \
-	    if "$$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then python="$$name"; break; fi; \
+	    if "$$name" -c '$(HAS_ONNX_RUNTIME)' >/dev/null 2>&1; then python="$$name"; break; fi; \
 	  done; \
 	fi; \
-	if ! "$${python:-false}" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
-	  echo "make: expected Python 3.11 or newer, got $$("$${python:-python3}" --version 2>&1 || true); install it, or name one: make PYTHON=/path/to/python3.12 …" >&2; exit 1; \
+	python="$${python:-python3}"; \
+	if ! "$$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
+	  echo "make: expected Python 3.11 or newer, got $$("$$python" --version 2>&1 || true); install it, or name one: make PYTHON=/path/to/python3.12 …" >&2; exit 1; \
 	fi; \
+	"$$python" -c '$(HAS_ONNX_RUNTIME)' || echo "make: ONNX Runtime, which the demo and the tests need, may have no build for this Python; if so, run: make clean demo PYTHON=/path/to/python3.13" >&2; \
 	echo "make: creating $(VENV) with $$("$$python" --version)" >&2; \
 	"$$python" -m venv $(VENV) >&2 || { rm -rf $(VENV); \
 	  echo "make: expected a Python with the venv module; on Debian and Ubuntu: apt-get install python3-venv" >&2; exit 1; }
 
 # In the environment the constraints hold for what builds the package, too. Newer pips ask for the second name.
+# Intel Macs and macOS 13 have wheels only of older versions than those pinned, so on macOS pip takes the newest wheels.
+ifeq ($(SYSTEM),Darwin)
+PIP := PIP_PREFER_BINARY=1 $(BIN)/python -m pip
+else
 PIP := PIP_CONSTRAINT=constraints.txt PIP_BUILD_CONSTRAINT=constraints.txt $(BIN)/python -m pip
+endif
 
+# The make of macOS ignores .SHELLFLAGS, so the recipe sets pipefail itself.
 define install
 	@echo 'make: installing facechain-node[$(1)] into $(VENV); the first time this takes $(if $(findstring producer,$(1)),minutes (torch is large),about a minute)' >&2
-	@$(PIP) install --progress-bar off --no-compile $(PIP_ARGS) -e '.[$(1)]' \
+	@set -o pipefail; $(PIP) install --progress-bar off --no-compile $(PIP_ARGS) -e '.[$(1)]' \
 	  | sed -u -n 's/^Collecting /  resolving /p; s/^Installing collected.*/  unpacking (this is the slow part)/p; s/^Successfully installed.*/  installed/p' >&2
 endef
 

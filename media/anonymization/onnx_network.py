@@ -18,7 +18,7 @@ from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 from weakref import WeakValueDictionary
 
 import numpy as np
@@ -26,7 +26,9 @@ import numpy as np
 from ..errors import ConfigError, MissingPackageError
 from ..system.gpus import has_cuda_driver
 from ..system.install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_hint
-from .crop_geometry_and_attributes import Floats
+
+if TYPE_CHECKING:  # that module loads OpenCV, which an audit does not need
+    from .crop_geometry_and_attributes import Floats
 
 PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"
@@ -167,7 +169,7 @@ def _runtime_without_telemetry() -> ModuleType:
             "and ONNX generators need it",
             hint=onnx_runtime_repair_hint()
             if is_listed
-            else "install the package onnxruntime; that may need an older Python (3.13 on an Intel Mac), and on "
+            else "install the package onnxruntime; that may need Python 3.14 or older (3.13 on an Intel Mac), and on "
             "systems without its wheels, a build of your own",
         ) from error
     return runtime

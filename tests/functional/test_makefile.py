@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -54,3 +55,36 @@ def test_old_python_is_named_and_nothing_is_left_behind(tmp_path: Path, named: l
     assert done.stdout == ""
     assert "expected Python 3.11 or newer, got Python 3.9.1; install it, or name one" in done.stderr
     assert not (tmp_path / ".venv").exists()
+
+
+def checkout_with(folder: Path, programs: dict[str, str]) -> str:
+    """Copy the Makefile into `folder`, write these shell scripts there, and return a PATH that starts with it."""
+    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+        shutil.copy(ROOT / name, folder)
+    for name, script in programs.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    return f"{folder}:/usr/bin:/bin"
+
+
+def test_on_macos_a_failed_installation_is_repeated_and_the_tests_are_refused_first(tmp_path: Path) -> None:
+    pip = 'echo "pip failed with [$PIP_BUILD_CONSTRAINT]" >&2; exit 1'
+    path = checkout_with(tmp_path, {"uname": "echo Darwin", ".venv/bin/python": pip})
+    for _ in range(2):
+        said = make(".SHELLFLAGS=-c", "demo", cwd=tmp_path, path=path).stderr
+        assert "pip failed" in said
+        assert "[constraints.txt]" not in said
+    said = make("test", cwd=tmp_path, path=path).stderr
+    assert "the tests need Linux" in said
+    assert "pip failed" not in said
+
+
+def test_a_python_that_has_onnx_runtime_is_preferred(tmp_path: Path) -> None:
+    def python(minor: int) -> str:
+        pretend = f'exec "{sys.executable}" -c "import sys; sys.version_info = (3, {minor}, 0); $2"'
+        return f'[ "$1" = -c ] && {pretend}; echo Python 3.{minor}'
+
+    path = checkout_with(tmp_path, {"python3": python(15), "python3.13": python(13)})
+    assert "creating .venv with Python 3.13" in make(".venv/bin/python", cwd=tmp_path, path=path).stderr
+    assert "may have no build" in make(".venv/bin/python", "PYTHON=python3", cwd=tmp_path, path=path).stderr
