@@ -29,8 +29,13 @@ FROM build-validator AS build-generator
 RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[generate]"
 
 FROM build-generator AS build-producer
+# ONNX Runtime's packages share their files, so the CPU's is removed first. Naming torch keeps pip to CUDA libraries
+# that suit both. For an image without those libraries, pass ONNX_RUNTIME=onnxruntime.
+ARG ONNX_RUNTIME="onnxruntime-gpu[cuda,cudnn]"
 # hadolint ignore=SC2086
-RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[producer]"
+RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[producer]" \
+ && /opt/facechain/bin/pip uninstall --yes onnxruntime \
+ && /opt/facechain/bin/pip install ${PIP_ARGS} torch torchvision "${ONNX_RUNTIME}"
 
 # What all images share: an unprivileged user, one volume, no shell between the init system and the node.
 FROM ${PYTHON_IMAGE} AS runtime

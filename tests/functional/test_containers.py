@@ -16,6 +16,7 @@ from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
 from facechain.consensus.enums_and_permissions import Role
 from facechain.media.marks.mark_summary import read_marks
+from facechain.media.system.install_hints import ONNX_RUNTIME_WITH_CUDA
 from facechain.node.api.auth.named_tokens import Tokens
 from facechain.node.api.auth.token_file import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS
@@ -23,6 +24,7 @@ from facechain.node.http_server import ApiListenError
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.wire.errors import ListenFailed
+from released.surface.commands import find_command
 from support.api_thread import ApiThread
 from support.node_processes import WarmNodeProcess
 from support.pictures import make_picture
@@ -62,6 +64,22 @@ def test_one_service_builds_each_image(compose: dict[str, Any]) -> None:
     ours = [service for service in compose["services"].values() if "profiles" not in service]
     built = [service["image"] for service in ours if "build" in service]
     assert sorted(built) == sorted({service["image"] for service in ours})
+
+
+def test_the_gpu_file_gives_the_service_that_generates_a_card_and_the_cuda_provider(
+    compose, monkeypatch
+) -> None:
+    ((name, service),) = yaml.safe_load((DOCKER / "compose.gpu.yaml").read_text())["services"].items()
+    (card,) = service["deploy"]["resources"]["reservations"]["devices"]
+    assert card["capabilities"] == ["gpu"]
+    stage = (DOCKER / "Dockerfile").read_text().split(f"AS build-{service['build']['target']}\n")[1]
+    assert ONNX_RUNTIME_WITH_CUDA in stage.partition("\nFROM ")[0]
+    command, *arguments = compose["services"][name]["command"]
+    for variable, value in service["environment"].items():
+        monkeypatch.setenv(variable, value)
+    program, context = find_command(f"facechain {command}")
+    program.parse_args(context, arguments)
+    assert context.params["device"] == "cuda"
 
 
 def test_the_pods_settings_are_understood(image_environment: dict[str, str]) -> None:
