@@ -22,6 +22,7 @@ class SourceOptions:
 
     choice: GeneratorChoice
     images: Path | None
+    folders_are_people: bool | None
     model: Model | None
     terms: str | None
 
@@ -43,6 +44,6 @@ class SourceOptions:
             raise UsageError("--images and a generator are two sources of faces", advice="give only one")
         if self.model is None and not is_model_registered:
             raise UsageError("--images needs the model that made them", advice="add --model NAME")
-        folder = open_image_folder(path)
+        folder = open_image_folder(path, folders_are_people=self.folders_are_people)
         report_ingest_statistics(path.name, replace(folder.statistics, pictures=len(folder.names)))
         return folder

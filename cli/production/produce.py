@@ -157,6 +157,7 @@ class _ProducerOptions:
         ],
         "Faces or a model of your own": [
             "--images",
+            "--folders-are-people",
             "--model",
             "--model-version",
             "--model-weights",
@@ -218,6 +219,12 @@ class _ProducerOptions:
     default=None,
     help="Instead of generating, take the faces of this folder or zip archive, which --model made. They must have "
     "one size.",
+)
+@click.option(
+    "--folders-are-people/--no-folders-are-people",
+    default=None,
+    help="Whether each subfolder of --images is one person, if no table names the people. [default: guessed from "
+    "their names]",
 )
 @model_options
 @click.option(
@@ -397,6 +404,7 @@ def _open_producer(
             description=description,
             source=source,
             seeds=SeedStore(folder=data_dir.seeds),
+            names_folder=data_dir.names,
             draws_seeds=asked.seed is None,
             store=store,
             is_on_ray=is_on_ray,
@@ -497,6 +505,7 @@ def _report(
         "without_watermark": batch.without_watermark,
         "seed": None if batch.seed is None else batch.seed.hex(),
         "next_first": batch.next_first,
+        "device": batch.device,
     }
     labels = {"batch": "folder", "filter": "release filter"}
     lines = facts(
@@ -508,6 +517,7 @@ def _report(
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]
     result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
+    result |= {"blank": batch.blank, "names_file": batch.names_file}
     emit(result, as_json=as_json, lines=lines)
 
 

@@ -15,6 +15,7 @@ from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, write_metadata
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
 from .folder import BatchFacts, EncodedImages
+from .folder_labels import SOURCE
 from .image_folder import ImageFolder
 from .provenance import ProduceOptions
 
@@ -43,10 +44,10 @@ def write_data_set(
     `labels` has each image's cluster, `training` describes the model, and `predicted` has a classifier's columns.
     """
     images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
-    columns = _declared_columns(source, encoded, options) if isinstance(source, ImageFolder) else {}
-    if PERSON in columns and PERSON_ID not in columns:
-        ids = [None if name is None else person_id(images_hash, name) for name in columns[PERSON].values]
-        columns[PERSON_ID] = Column(PERSON_ID_COLUMN[PERSON_ID], ids)
+    columns = {}
+    if isinstance(source, ImageFolder):
+        table = source.labels.table(source.names, is_private=not options.public, taken=frozenset(predicted))
+        columns = _declared_columns(table, source.labels.numbers, encoded.indices, images_hash)
     for name, values in predicted.items():
         columns[name] = Column("predicted by a classifier, so it may be wrong.", values)
 
@@ -84,13 +85,26 @@ def write_data_set(
 
 
 def _declared_columns(
-    source: ImageFolder, encoded: EncodedImages, options: ProduceOptions
+    table: Mapping[str, Sequence[object]],
+    people: Sequence[int | None],
+    indices: Sequence[int],
+    images_hash: bytes,
 ) -> dict[str, Column]:
-    """Return the labels of another program's images. A private batch omits their names, which often have prompts."""
-    if not options.public:
-        return {}
-    names = [source.names[index] for index in encoded.indices]
-    return {"source": Column("the name of the file from which it was taken.", names)}
+    """Return the labels of those of a folder's images that have `indices`, with an id for each of its `people`."""
+    meanings = {
+        SOURCE: "the name of the file from which it was taken.",
+        PERSON: "images with the same value show one person, according to the author's files.",
+    }
+    columns = {
+        name: Column(
+            meanings.get(name, "copied from the author's table."), [values[index] for index in indices]
+        )
+        for name, values in table.items()
+    }
+    if people:
+        ids = [None if people[index] is None else person_id(images_hash, people[index]) for index in indices]
+        columns[PERSON_ID] = Column(PERSON_ID_COLUMN[PERSON_ID], ids)
+    return columns
 
 
 def _with_digest(facts: BatchFacts, hashes: LabelHashes) -> BatchFacts:

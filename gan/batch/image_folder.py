@@ -1,27 +1,39 @@
 """Reads faces that another program made, so that they pass through the same steps as generated ones.
 
-An image's index is its position among the folder's images. Only its pixels are taken, as a viewer would show them.
+An image's index is its position among the folder's images. Of its file, only the pixels are taken, as a viewer
+would show them on white. People and labels come from the folder's tables and subfolders.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
 import numpy as np
+from PIL import Image
 
+from ...media.dataset.card import CARD_FILE
+from ...media.dataset.table import CLUSTER, METADATA_FILE
+from ...media.pixels.full_depth_frame import OPAQUE, flatten
+from ...media.pixels.open_image import GREY_16, to_rgb
 from ..data.datasets import IMAGE_SUFFIXES, Pixels
 from ..data.decode_image import decode_image
 from ..data.identities import PeopleRule
 from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import File, list_files
-from ..errors import DatasetError, ProducerError
-from ..json_files import read_document
-from ..provenance_records import STAGE_FILE, StageRecord, terms_of, training_record
+from ..data.label_tables import LabelTables
+from ..data.list_files import File, list_files, one_file
+from ..data.person_folders import people_by_folder
+from ..errors import DatasetError
+from ..provenance_records import STAGE_FILE
 from .folder import BATCH_FILE, IMAGES
+from .folder_guards import check_locations, check_other_file, check_stated_origin
+from .folder_labels import FolderLabels
+from .folder_terms import combined_terms, terms_in
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,35 +51,82 @@ class ImageFolder:
     """The terms of use that facechain recorded with these images, if it generated them."""
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS
     """How the release filter decides who is in each of its reference faces."""
+    labels: FolderLabels = field(default_factory=FolderLabels)
 
 
-def open_image_folder(path: Path) -> ImageFolder:
-    """List the images of a folder or zip archive. Of a batch folder, only the faces count, and not the charts.
+def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> ImageFolder:
+    """List the images of a folder or zip archive, and read their labels and terms.
+
+    Of a batch folder, only the faces count, and not the charts. If no table names the people, `folders_are_people`
+    says whether the subfolders do. With None, that is guessed from their names.
 
     Raises:
-        DatasetError: there is no image, or the first one cannot be decoded.
+        DatasetError: there is no image, the first one cannot be decoded, a table is malformed, or the folder has
+            images that must not be published as generated.
     """
-    terms = _recorded_terms(path) or (_recorded_terms(path.parent) if path.name == "images" else None)
     if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
         path /= IMAGES
     statistics, names, size = IngestStatistics(), [], None
-    for file in _image_files(path, statistics):
-        size = size or decode_image(file.path, file.read(), None).shape
-        names.append(file.path)
+    tables, above = LabelTables(statistics), _records_above(path)
+    terms = [terms_in(file) for file in above.values()]
+    if BATCH_FILE in above and METADATA_FILE in above:
+        tables.take(above[METADATA_FILE])
+    for file in list_files(path, statistics):
+        if _is_image(file):
+            size = size or decode_image(file.path, file.read(), None).shape
+            names.append(file.path)
+        elif not tables.take(file):
+            check_other_file(file)
+            terms.append(terms_in(file))
+            statistics.leave_file(file.path)
     if size is None:
         raise DatasetError(f"{path} contains no images", hint="name a folder or a zip archive of faces")
+    check_locations(path, names)
+    columns = tables.columns(names)
+    if BATCH_FILE in above:
+        columns.pop(CLUSTER, None)
+    if folders_are_people is None and any(terms):  # the subfolders are facechain's own outputs
+        folders_are_people = False
     return ImageFolder(
-        path=path, names=tuple(names), width=size[1], height=size[0], statistics=statistics, terms=terms
+        path=path,
+        names=tuple(names),
+        width=size[1],
+        height=size[0],
+        statistics=statistics,
+        terms=combined_terms(terms),
+        labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
     )
 
 
-def _recorded_terms(path: Path) -> str | None:
-    """Return the terms in a folder of `facechain produce` or `generate`. Another program's files give None."""
-    for name in (BATCH_FILE, STAGE_FILE):
-        with suppress(ProducerError, KeyError, TypeError):
-            stages = (read_document(path / name) or {})["stages"]
-            return terms_of(training_record(tuple(map(StageRecord.from_json, stages))))
-    return None
+def _records_above(path: Path) -> dict[str, File]:
+    """Return by name the files that facechain writes beside a folder `images`, if `path` is such a folder."""
+    real = path.resolve()
+    names = (BATCH_FILE, STAGE_FILE, CARD_FILE, METADATA_FILE) if IMAGES in {path.name, real.name} else ()
+    parent = (path if path.name == IMAGES else real).parent
+    return {name: one_file(parent / name) for name in names if (parent / name).is_file()}
+
+
+def _labels(
+    columns: Mapping[str, Sequence[object]],
+    names: Sequence[str],
+    statistics: IngestStatistics,
+    *,
+    folders_are_people: bool | None,
+) -> FolderLabels:
+    """Work out who is in each image, and note for the user what was found."""
+    labels, origin = FolderLabels.of(columns), "as the tables name them"
+    if not labels.people and folders_are_people is not False:
+        labels = FolderLabels.of(columns, people_by_folder(names, is_declared=bool(folders_are_people)))
+        origin = "one for each folder" + (
+            "" if folders_are_people else " (if not, add --no-folders-are-people)"
+        )
+        if not labels.people and len({name.rpartition("/")[0] for name in names}) > 1:
+            statistics.remarks.append("no people are named; if each has a folder, add --folders-are-people")
+    if labels.people:
+        statistics.remarks.append(f"people: {len(set(labels.numbers) - {None}):,}, {origin}")
+    if labels.columns:
+        statistics.remarks.append(f"labels: {', '.join(map(repr, labels.columns))}")
+    return labels
 
 
 class FolderReader:
@@ -77,15 +136,17 @@ class FolderReader:
         self.facts: Mapping[str, str] = {}
         self._folder = folder
         self._micro_batch = micro_batch
+        self._has_warned = False
 
     def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
         """Yield the images of the consecutive groups `blocks`. The folder's last group may be smaller.
 
         Raises:
-            DatasetError: an image cannot be decoded or has another size, or the folder has changed.
+            DatasetError: an image cannot be decoded or has another size, its metadata states another origin, or
+                the folder has changed.
         """
         folder, size = self._folder, self._micro_batch
-        files = islice(_image_files(folder.path, IngestStatistics()), blocks[0] * size, None)
+        files = islice(filter(_is_image, list_files(folder.path, IngestStatistics())), blocks[0] * size, None)
         for block in blocks:
             names = folder.names[block * size : (block + 1) * size]
             yield np.stack([self._decode(next(files, None), name) for name in names])
@@ -94,7 +155,9 @@ class FolderReader:
         folder = self._folder
         if file is None or file.path != name:
             raise DatasetError(f"{folder.path} changed while it was read", hint="wait until it is complete")
-        pixels = decode_image(name, file.read(), None)
+        data = file.read()
+        pixels = decode_image(name, data, None, convert=lambda image: self._on_white(name, image))
+        check_stated_origin(name, data)
         if pixels.shape[:2] != (folder.height, folder.width):
             raise DatasetError(
                 f"{name} has {pixels.shape[1]}x{pixels.shape[0]} pixels, but {folder.names[0]} has "
@@ -103,10 +166,23 @@ class FolderReader:
             )
         return pixels
 
-
-def _image_files(path: Path, statistics: IngestStatistics) -> Iterator[File]:
-    for file in list_files(path, statistics):
-        if PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES:
-            yield file
+    def _on_white(self, name: str, image: Image.Image) -> Image.Image:
+        """Convert an image to RGB. Dropping its alpha channel would bring back the pixels that were erased with it."""
+        if not image.has_transparency_data:
+            return to_rgb(image)
+        if image.mode.startswith(GREY_16):
+            alpha = np.where(np.asarray(image) == image.info["transparency"], 0, OPAQUE).astype(np.uint8)
+            samples = np.dstack([np.asarray(to_rgb(image)), alpha])
         else:
-            statistics.leave_file(file.path)
+            samples = np.asarray(image.convert("RGBA"))
+        if not self._has_warned and samples[..., 3].min() < OPAQUE:
+            self._has_warned = True
+            _log.warning(
+                "warning: transparent parts become white, first in %s. `facechain submit` would keep them",
+                name,
+            )
+        return Image.fromarray(flatten(samples))
+
+
+def _is_image(file: File) -> bool:
+    return PurePosixPath(file.path).suffix.lower() in IMAGE_SUFFIXES

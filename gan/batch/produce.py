@@ -7,7 +7,7 @@ node is contacted. The caller submits the folder afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
 from dataclasses import asdict, dataclass, field, replace
@@ -80,6 +80,12 @@ class ProducedBatch:
     """The generator index from which a further batch of this seed has only new people. None for a folder."""
     seed: bytes | None = field(default=None, repr=False)
     """The batch's seed, if it has one and a `BatchProducer` made it."""
+    device: str | None = None
+    """The kind of device that generated the images. None for a folder."""
+    blank: Sequence[str] = ()
+    """The files of a folder that were dropped because they have a single colour."""
+    names_file: str | None = None
+    """Where a `BatchProducer` kept the names that a private batch from a folder omits."""
 
 
 def produce(
@@ -98,6 +104,7 @@ def produce(
     watermarks: Watermarks | None = None,
     fit_clusters: FitClusters = lambda options, _: options,
     run: UnfinishedRun | None = None,
+    keep_names: Callable[[Sequence[int]], str | None] = lambda _: None,
 ) -> ProducedBatch:
     """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
@@ -106,7 +113,7 @@ def produce(
     `watermarks` embeds a watermark in each image. `mark` then adds signed metadata to each file before it is
     hashed, so the same seed gives different files.
     `fit_clusters` may lower the number of clusters, once the number of images is known. The candidates are saved in
-    `run`, and those that it already has are not generated again.
+    `run`, and those that it already has are not generated again. `keep_names` gets the chosen indices.
     """
     options = options.for_source(loaded)
     job = _Job(
@@ -130,7 +137,7 @@ def produce(
             spool, log = stack.enter_context(run.candidate_files())
         selection = job.select(engine, spool, log, fit_clusters)
         with building_folder(out) as folder:
-            batch = job.write(folder, engine, selection, annotate)
+            batch = job.write(folder, engine, selection, annotate, keep_names)
             if run is not None:
                 run.save_written(
                     folder, {name: value for name, value in asdict(batch).items() if name != "path"}
@@ -203,7 +210,12 @@ class _Job:
         return selection
 
     def write(
-        self, folder: Path, engine: Engine, selection: Selection, annotate: Callable[[Path], object]
+        self,
+        folder: Path,
+        engine: Engine,
+        selection: Selection,
+        annotate: Callable[[Path], object],
+        keep_names: Callable[[Sequence[int]], str | None],
     ) -> ProducedBatch:
         """Cluster the images, and write all files of the batch into `folder`.
 
@@ -249,6 +261,9 @@ class _Job:
             without_watermark=self.without_watermark,
             terms=recorded_terms(facts.stages) or terms_of(training),
             next_first=options.next_person(selection.indices[-1] + 1) if self.declared is None else None,
+            names_file=keep_names(selection.indices),
+            device=selection.computed_by.get("device"),
+            blank=[self.declared.names[index] for index in selection.blank] if self.declared else (),
         )
 
     def _write_images(self, folder: Path, engine: Engine, selection: Selection) -> EncodedImages:

@@ -11,11 +11,11 @@ If the process ends anywhere in that statement, the same statement goes on with 
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 from ...consensus.latent_vectors import SEED_BYTES
 from ...consensus.statement import seed_commitment
@@ -24,7 +24,9 @@ from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, Mi
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
 from .folder import Mark, check_new
+from .image_folder import ImageFolder
 from .imagestore import ImageStore
+from .private_names import keep_names
 from .produce import FitClusters, ProducedBatch, produce
 from .ray_engine import open_ray_engine
 from .release_filter import ReferenceFilter
@@ -32,6 +34,8 @@ from .seed_store import SeedStore, SeedUse
 from .selection import Progress
 from .source import BatchSource
 from .unfinished_run import UnfinishedRun, open_run, unfinished_folder
+
+NAMES_SHOWN: Final = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +48,8 @@ class BatchProducer:
     description: BatchDescription
     source: BatchSource
     seeds: SeedStore
+    names_folder: Path | None = None
+    """Where to keep the names that a private batch from a folder omits."""
     draws_seeds: bool
     """Whether each batch that has a seed gets a random one, in place of the description's."""
     release_filter: ReferenceFilter | None = None
@@ -114,6 +120,9 @@ class BatchProducer:
             else ProducedBatch(path=run.out, **counts)
         )
         run.drop_candidates()
+        if batch.blank:
+            shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
+            self.on_message(f"warning: blank images are left out ({len(batch.blank):,}): {shown}")
         if self.notes_seed_use and batch.next_first is not None:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)
@@ -136,6 +145,22 @@ class BatchProducer:
                     hint=f"add --private. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
                 )
             self.on_message(f"warning: {risk}")
+
+    def _keep_names(self, out: Path, indices: Sequence[int]) -> str | None:
+        folder = self.source.loaded
+        if (
+            self.description.options.public
+            or self.names_folder is None
+            or not isinstance(folder, ImageFolder)
+        ):
+            return None
+        path = keep_names(self.names_folder, folder, indices, batch_name=out.name)
+        columns = ", ".join(map(repr, folder.labels.revealing_columns(folder.names)))
+        labels = columns and f", and the labels {columns}"
+        self.on_message(
+            f"a private batch omits the names of files and people{labels}. They are kept in {path}"
+        )
+        return str(path)
 
     def _warn_of_repeats(self, seed: bytes) -> None:
         options = self.description.options
@@ -177,6 +202,7 @@ class BatchProducer:
                     watermarks=self.watermarks,
                     fit_clusters=self.fit_clusters,
                     run=run,
+                    keep_names=lambda indices: self._keep_names(run.out, indices),
                 )
         except (CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError):
             # The options or the input are wrong, so make way for the corrected command. On a cluster, the fault may

@@ -125,6 +125,8 @@ def describe_batch(
             "device": device if isinstance(device, str) else device.torch_device.type
         }
         facts = _rendering_facts(loaded, options.seed, options.micro_batch, options.portraits, computed_by)
+    if selection.blank:
+        facts["blank_removed"] = len(selection.blank)
     if options.first:
         facts["first_index"] = options.first
     if options.model_statement and (terms := _binding_terms(loaded, model_stages)):

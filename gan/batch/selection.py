@@ -24,6 +24,8 @@ from .image_spool import ImageSpool, open_spool
 
 MAX_CANDIDATES_PER_IMAGE = 10
 """Selecting a batch fails if more than this many images must be generated for each image requested."""
+BLANK_LEVELS = 4
+"""An image is blank if no colour channel varies by more than this. Safety checkers write black images."""
 
 
 Progress = Callable[[str, int, int], None]
@@ -43,6 +45,8 @@ class Selection:
     """Number of images that were dropped after k-means clustering, because their cluster had too few members."""
     computed_by: Mapping[str, str] = field(default_factory=dict)
     """The kinds of device that generated the images, and the versions of their libraries."""
+    blank: tuple[int, ...] = ()
+    """The indices of a folder's images that were dropped because they have a single colour."""
 
     def without(self, gone: NDArray[np.bool_]) -> Selection:
         """Return a copy without the images for which `gone` (N,) is true.
@@ -75,9 +79,10 @@ def select_images(
     """Take the images of `engine` from number `first` on, until `count` acceptable ones have been collected.
 
     An image is dropped if it resembles a training face or repeats an earlier image, and with it the others of its
-    `per_person` consecutive ones. If the engine has only `available` images, the selection may be smaller than
-    `count`. The images are collected in `spool`, or else in an array. With the spool's `log`, an earlier run is
-    continued (see `CandidateLog`). `on_first` gets the first accepted images. `first` must begin a person.
+    `per_person` consecutive ones. If the engine has only `available` images, blank ones are dropped too, and the
+    selection may be smaller than `count`. The images are collected in `spool`, or else in an array. With the spool's
+    `log`, an earlier run is continued (see `CandidateLog`). `on_first` gets the first accepted images.
+    `first` must begin a person.
 
     Raises:
         FilterError: so few images pass that the generator may have memorised its training set.
@@ -104,7 +109,7 @@ def select_images(
             for rendered in saved.candidates(engine, range(block, stop // micro_batch)):
                 if not found.indices and rendered.accepted.any():
                     on_first(rendered.images[rendered.accepted])
-                found.add(rendered)
+                found.add(rendered, drops_blank=available is not None)
                 on_progress(
                     "generate" if available is None else "read", min(len(found.indices), count), count
                 )
@@ -112,14 +117,7 @@ def select_images(
         if not found.indices:
             raise found.too_few(count)
         chosen = images.select([found.place_of(index) for index in found.indices[:count]])
-        return Selection(
-            indices=tuple(found.indices[:count]),
-            images=chosen[:] if spool is None else chosen,
-            candidates=found.candidates,
-            rejected=found.rejected,
-            duplicates=found.duplicates,
-            computed_by={name: ", ".join(sorted(values)) for name, values in found.computed_by.items()},
-        )
+        return found.selection(chosen[:] if spool is None else chosen)
 
 
 class _Collector:
@@ -132,6 +130,7 @@ class _Collector:
         self, images: ImageSpool, *, first: int, skipped: int, per_person: int, duplicate_rms: float
     ) -> None:
         self.indices: list[int] = []
+        self.blank: list[int] = []
         self.candidates = self.rejected = self.duplicates = 0
         self.computed_by: dict[str, set[str]] = {}
         self._first, self._skipped = first, skipped
@@ -150,7 +149,7 @@ class _Collector:
         """Return where the spool has the image with this generator index."""
         return index - self._first + self._skipped
 
-    def add(self, rendered: Candidates) -> None:
+    def add(self, rendered: Candidates, *, drops_blank: bool) -> None:
         new = slice(0 if self.candidates else self._skipped, None)
         images, accepted = rendered.images[new], rendered.accepted[new]
         first = self._first + self.candidates - self.waiting
@@ -165,14 +164,32 @@ class _Collector:
         passed = np.flatnonzero(
             accepted[:whole].reshape(-1, self._per_person).all(axis=1).repeat(self._per_person)
         )
-        kept = passed[self._finder.add(images[passed], group=self._per_person)]
         self.rejected += whole - len(passed)
+        if drops_blank:
+            is_blank = np.array([_is_blank(images[place]) for place in passed], np.bool_)
+            self.blank += (first + passed[is_blank]).tolist()
+            passed = passed[~is_blank]
+        kept = passed[self._finder.add(images[passed], group=self._per_person)]
         self.duplicates += len(passed) - len(kept)
         self.indices += (first + kept).tolist()
+
+    def selection(self, images: Pixels | ImageSpool) -> Selection:
+        """Return the selection of `images`, which are the first of the acceptable ones."""
+        return Selection(
+            indices=tuple(self.indices[: len(images)]),
+            images=images,
+            candidates=self.candidates,
+            rejected=self.rejected,
+            duplicates=self.duplicates,
+            computed_by={name: ", ".join(sorted(values)) for name, values in self.computed_by.items()},
+            blank=tuple(self.blank),
+        )
 
     def too_few(self, count: int) -> FilterError:
         remain = f"only {len(self.indices)} of {self.candidates} candidates remain"
         expected = f"{count} of at most {self.candidates} candidates"
+        if len(self.blank) == self.candidates:
+            return FilterError("every image is blank", hint="check the program that made them")
         if self.duplicates > self.rejected:
             return FilterError(
                 f"the generator repeats itself: {remain} without duplicates",
@@ -184,6 +201,11 @@ class _Collector:
         return FilterError(f"the release filter rejects too many faces: {remain}", hint=hint).with_values(
             expected=expected, got=str(len(self.indices))
         )
+
+
+def _is_blank(image: Pixels) -> bool:
+    spread = image.max(axis=0).max(axis=0) - image.min(axis=0).min(axis=0)  # faster than both axes at once
+    return bool(spread.max() <= BLANK_LEVELS)
 
 
 def _round_up(number: int, step: int) -> int:

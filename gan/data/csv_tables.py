@@ -12,7 +12,7 @@ import io
 import re
 import unicodedata
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import IO, Final
 
 from ..errors import DatasetError
@@ -56,11 +56,13 @@ class CsvRow:
         line: number of the row's last line in the file, from 1.
         cells: the stripped values, by lower-case column name.
         surplus: the cells after the last column that has a name.
+        headings: the names of all columns, including repeated ones.
     """
 
     line: int
     cells: Mapping[str, str]
     surplus: tuple[str, ...] = ()
+    headings: tuple[str, ...] = field(default=(), compare=False)
 
     def value(self, names: Sequence[str]) -> str:
         """Return the cell in the first of these columns that exists, or "" if none does."""
@@ -185,12 +187,14 @@ def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
         try:
             for _ in range(form.titles):
                 next(reader)
-            columns = [_column(name) for name in next(reader)]
+            columns = tuple(map(_column, next(reader)))
             named = max((number for number, name in enumerate(columns, 1) if name), default=0)
             for cells in reader:
                 if any(values := tuple(map(_plain, cells))):
                     by_column = dict(zip(columns, values, strict=False))
-                    yield CsvRow(line=reader.line_num, cells=by_column, surplus=values[named:])
+                    yield CsvRow(
+                        line=reader.line_num, cells=by_column, surplus=values[named:], headings=columns
+                    )
         except UnicodeDecodeError as error:
             raise _unreadable(file, form.encoding) from error
         except csv.Error as error:

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
 
 Pixels = NDArray[np.uint8]
+Convert = Callable[[Image.Image], Image.Image]
 Cut = Callable[[Image.Image, int | None], Pixels]
 """A function that cuts a square out of an image and resizes it to a given side, as `fit` does."""
 
@@ -73,10 +74,13 @@ STRIP_ROWS: Final = 16
 """A large image is downscaled in horizontal strips, to save memory. Each strip yields this many rows."""
 
 
-def decode_image(name: str, data: bytes, resolution: int | None, *, cut: Cut | None = None) -> Pixels:
+def decode_image(
+    name: str, data: bytes, resolution: int | None, *, cut: Cut | None = None, convert: Convert = to_rgb
+) -> Pixels:
     """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
 
-    `cut` chooses another square than the central one.
+    `cut` chooses another square than the central one. `convert` replaces the conversion to RGB, except for a
+    very large image.
 
     Raises:
         DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
@@ -85,7 +89,7 @@ def decode_image(name: str, data: bytes, resolution: int | None, *, cut: Cut | N
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # about metadata, mostly
             with open_with_pillow(data) as image:
-                colour = _decode(name, image, resolution)
+                colour = _decode(name, image, resolution, convert)
     except ImageUnreadable as error:
         is_other = error.code == "image-format"
         reason = "it is not an image" if is_other else error.message
@@ -112,7 +116,7 @@ def fit(picture: Image.Image, resolution: int | None) -> Pixels:
     return np.asarray(picture, dtype=np.uint8)
 
 
-def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
+def _decode(name: str, image: ImageFile, resolution: int | None, convert: Convert) -> Image.Image:
     """Return the image upright and in RGB, shrunk if it is very large."""
     if image.mode in LONG_SAMPLES:
         raise DatasetError(
@@ -132,7 +136,7 @@ def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
         image.draft("RGB", (image.width // drafted, image.height // drafted))
     factor = _shrink_factor(image.size)
     turn = find_orientation(image)
-    colour = _shrunk(image, factor) if factor > 1 else to_rgb(image)
+    colour = _shrunk(image, factor) if factor > 1 else convert(image)
     return colour if turn is None else colour.transpose(turn)
 
 

@@ -9,13 +9,21 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from ..errors import DatasetError
 from .datasets import FaceSet
-from .identities import LABELS_NAME, NO_PERSON, PeopleSource, folder_of, may_be_person, normalise_name
+from .identities import (
+    LABELS_NAME,
+    MAX_IMAGES_PER_PERSON,
+    NO_PERSON,
+    PeopleSource,
+    folder_of,
+    may_be_person,
+    normalise_name,
+)
 
 GUESS_WARNING: Final = (
     "who is a person was guessed from folder names. A person whose images are in several folders counts as several "
@@ -106,6 +114,28 @@ def check_folders_are_people(faces: FaceSet) -> None:
             f"the folders of {faces.source} do not seem to be one per person: {evidence}",
             hint=f"name the people in a {LABELS_NAME} with the columns file and identity",
         )
+
+
+def people_by_folder(paths: Sequence[str], *, is_declared: bool) -> list[str | None]:
+    """Return the person in each of the images `paths`, named after its folder, or None for an image in no folder.
+
+    Unless the user has declared the folders to be people, the list is empty if their names or sizes speak against that.
+    """
+    parents = list(map(folder_of, paths))
+    folders = sorted({folder for folder in parents if folder.name})
+    if not is_declared and (
+        len(folders) < 2
+        or len(paths) > MAX_IMAGES_PER_PERSON * len(folders)
+        or not all(may_be_person(folder.name) for folder in folders)
+        or any(_evidence(folders, is_guess=False))
+    ):
+        return []
+    branches = {folder: tuple(filter(may_be_person, folder.parent.parts)) for folder in folders}
+    is_nested = len(set(branches.values())) > 1
+    names = {
+        folder: "/".join((*(above if is_nested else ()), folder.name)) for folder, above in branches.items()
+    }
+    return list(map(names.get, parents))
 
 
 def _folders(faces: FaceSet) -> list[PurePosixPath]:

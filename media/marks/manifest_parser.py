@@ -349,3 +349,16 @@ _STORE_FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[bytes]]]
         HEIC: _in_media,
     }
 )
+
+
+def read_registrations(data: bytes) -> list[dict[str, Any]]:
+    """Return the data that facechain stored in a file's C2PA manifests, such as the watermark code, newest first.
+
+    All manifests are searched, because another program may have added its own after facechain's.
+    """
+    store = find_store(data)
+    try:
+        manifests = () if store is None else reversed(split_store(store).values())
+        return [item for manifest in manifests for _, item in read_assertions(manifest, (REGISTRATION,))]
+    except DecodeError:
+        return []

@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 from ..errors import MarkError
 
@@ -35,9 +35,14 @@ def record_above(path: Path) -> Path | None:
         with suppress(OSError):
             if file.is_file():
                 with file.open("rb") as opened:
-                    if _FORMAT_PREFIX.encode() in opened.read(_START_BYTES):  # not another program's file
+                    if is_record(opened):
                         return file
     return None
+
+
+def is_record(opened: IO[bytes]) -> bool:
+    """Return whether a file that has the record's name is facechain's, and not another program's."""
+    return _FORMAT_PREFIX.encode() in opened.read(_START_BYTES)
 
 
 def anonymized_image_error(reason: str) -> MarkError:

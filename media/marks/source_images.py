@@ -12,11 +12,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from ...consensus.base.errors import DecodeError
 from ..pixels.pixel_hashing import Pixels
 from ..watermark.reading import COPY_SIDES, DecodedWatermark, read, read_in_file
 from ..watermark.several_watermarks import read_all
-from .manifest_parser import REGISTRATION, find_store, read_assertions, split_store
+from .manifest_parser import read_registrations
 from .marked_by_us_interface import KnownComposites, OwnImages
 
 SOURCE_WATERMARKS: Final = "source_watermarks"
@@ -99,10 +98,5 @@ def read_newest_watermark(
 
 
 def _stated_sources(data: bytes) -> set[bytes]:
-    store = find_store(data) if SOURCE_WATERMARKS.encode() in data else None
-    try:
-        manifests = () if store is None else split_store(store).values()
-        entries = [item for manifest in manifests for _, item in read_assertions(manifest, (REGISTRATION,))]
-    except DecodeError:
-        return set()
+    entries = read_registrations(data) if SOURCE_WATERMARKS.encode() in data else []
     return {code for entry in entries for code in sources_in(entry)}

@@ -77,6 +77,11 @@ class DataDir:
         return self.root / "seeds"
 
     @property
+    def names(self) -> Path:
+        """The folder in which `facechain produce --images` keeps the names that private batches omit."""
+        return self.root / "names"
+
+    @property
     def audits(self) -> Path:
         """The folder in which audits save the newest verified checkpoint and block headers of each network."""
         return self.root / "audits"

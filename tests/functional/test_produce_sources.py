@@ -145,6 +145,34 @@ def test_another_programs_faces_are_registered_as_declared(capsys):
     assert all(row.keys() == {"file_name", "cluster"} for row in table("again"))
 
 
+def test_people_and_labels_stay_with_their_images_and_private_names_with_the_author(capsys, data_dir):
+    foreign_faces(4)
+    Image.new("RGB", (40, 24), (3, 3, 3)).save("theirs/seed0000.JPG")
+    people = ["Annabel", "Quentin", "Annabel", "Quentin"]
+    rows = (f"seed{number:04d};{name};{number};freckles" for number, name in enumerate(people))
+    Path("theirs/labels.csv").write_text("\n".join(["file;identity;pose;prompt", *rows]))
+    source = ("--images", "theirs", "--model", "flux")
+    assert run(produce(*source)) == 0
+    assert "blank images are left out (1): seed0000.JPG" in capsys.readouterr().err
+    assert [(row["person"], row["pose"]) for row in table()] == [
+        ("Quentin", 1),
+        ("Annabel", 2),
+        ("Quentin", 3),
+    ]
+    assert stage("generation")["blank_removed"] == "1"
+
+    made = output(capsys, *produce(*source, "--private", "--no-submit", out="private"))
+    assert (made["blank"], made["device"]) == (["seed0000.JPG"], None)
+    assert [(row["person"], row["pose"]) for row in table("private")] == [(1, 1), (0, 2), (1, 3)]
+    shared = b"".join(path.read_bytes() for path in Path("private").rglob("*") if path.is_file())
+    assert [word for word in (*people, "freckles", "seed000") if word.encode() in shared] == []
+    names = Path(made["names_file"])
+    assert (names.parent, names.stat().st_mode & 0o777) == (data_dir / "names", 0o600)
+    assert [json.loads(line) for line in names.read_text().splitlines()] == [
+        {name: row[name] for name in ("file_name", "source", "person", "pose", "prompt")} for row in table()
+    ]
+
+
 def test_declared_faces_are_marked_and_found_by_their_watermark(capsys):
     foreign_faces(2, (256, 256))
     output(capsys, "certificate", "new", "Lab")

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.audit.declared_image_kind import COVERED_FACES, STAND_INS
-from ....consensus.base.errors import DecodeError
 from ....media.errors import MarkError
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.watermark.registration_code import CODE_BYTES
@@ -114,18 +113,9 @@ def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> b
 
 
 def _registrations(data: bytes) -> list[dict[str, Any]]:
-    """Return the data that facechain stored in a file's C2PA manifests, such as the watermark code, newest first.
+    from ....media.marks.manifest_parser import read_registrations
 
-    All manifests are searched, because another program may have added its own after facechain's.
-    """
-    from ....media.marks.manifest_parser import REGISTRATION, find_store, read_assertions, split_store
-
-    store = find_store(data)
-    try:
-        manifests = () if store is None else reversed(split_store(store).values())
-        return [item for manifest in manifests for _, item in read_assertions(manifest, (REGISTRATION,))]
-    except DecodeError:
-        return []
+    return read_registrations(data)
 
 
 def _hex(registration: Mapping[str, Any], name: str, size_bytes: int) -> bytes | None:

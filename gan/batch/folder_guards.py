@@ -1,0 +1,76 @@
+"""Keeps out of `produce --images` what `submit` and `mark` would not publish as wholly AI-generated.
+
+A batch keeps only the pixels of its sources. What their folders and metadata say must therefore be heeded here, since
+no later step can see it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from ...media.errors import MarkError
+from ...media.marks.refuse_anonymized_images import RECORD_FILE, is_record, record_above
+from ...media.pixels.png_batch_decoder import has_only_pixels
+from ..data.list_files import File
+from ..errors import DatasetError
+
+_ONLY_GENERATED: Final = "a produced batch has only wholly AI-generated images"
+
+
+def check_other_file(file: File) -> None:
+    """Raise `DatasetError` if a file among the images is the record that `facechain anonymize` leaves."""
+    if PurePosixPath(file.path).name == RECORD_FILE:
+        with file.open() as opened:
+            if is_record(opened):
+                raise _anonymized(f"{file.path} shows that its folder has anonymised photographs")
+
+
+def check_locations(root: Path, names: Sequence[str]) -> None:
+    """Raise `DatasetError` if the images `names` lie in the output of `anonymize`, or a stray link leads out of `root`.
+
+    Links are followed if every image is one, as in a selection of files or a download cache.
+    """
+    real = root.resolve()
+    targets = ((name, (real / name).resolve()) for name in (names if real.is_dir() else ()))
+    outside = {name: target for name, target in targets if not target.is_relative_to(real)}
+    for folder in dict.fromkeys([root, *(target.parent for target in outside.values())]):
+        if record := record_above(folder / RECORD_FILE):
+            raise _anonymized(f"{record} shows that {root} has anonymised photographs")
+    if 0 < len(outside) < len(names):
+        raise DatasetError(
+            f"{root / next(iter(outside))} is a symbolic link to a file outside the folder",
+            hint="if it belongs in the batch, put a copy in its place",
+        )
+
+
+def check_stated_origin(name: str, data: bytes) -> None:
+    """Raise `DatasetError` if an image file's C2PA manifests or XMP say that it is not wholly AI-generated."""
+    if has_only_pixels(data):
+        return
+    from ...media.marks.manifest_builder import CONTENT
+    from ...media.marks.manifest_parser import read_registrations
+    from ...media.marks.source_type_writer import choose_source, is_composite_type
+
+    if any(CONTENT in entry for entry in read_registrations(data)):
+        raise _anonymized(f"{name} is marked as an anonymised photograph")
+    try:
+        source = choose_source(data)
+    except MarkError as error:
+        raise DatasetError(
+            f"{name} cannot be used: {error.message}, and {_ONLY_GENERATED}",
+            hint="remove it, or state its origin with `facechain mark --source-type` and then use `facechain submit`",
+        ) from error
+    if is_composite_type(source):
+        raise DatasetError(
+            f"{name} cannot be used: its metadata says that it is only partly AI-generated, and {_ONLY_GENERATED}",
+            hint="register it with `facechain submit`, which keeps that statement",
+        )
+
+
+def _anonymized(evidence: str) -> DatasetError:
+    return DatasetError(
+        f"{evidence}, and {_ONLY_GENERATED}",
+        hint="register anonymised photographs with `facechain submit`, which keeps them private",
+    )

@@ -1,0 +1,41 @@
+"""Finds the terms of use that facechain recorded with images, so that a batch made from them keeps those terms."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import PurePosixPath
+
+from ...consensus.audit.model_terms import CELEBA_TERMS
+from ...media.dataset.card import CARD_BYTES_MAX, CARD_FILE, PORTRAITS_TERMS
+from ..data.list_files import File
+from ..errors import ProducerError
+from ..json_files import DOCUMENT_BYTES_MAX
+from ..provenance_records import STAGE_FILE, StageRecord, recorded_terms
+from .folder import BATCH_FILE
+
+
+def terms_in(file: File) -> str | None:
+    """Return the terms in a file that `produce`, `generate` or `fetch` wrote. Any other file gives None."""
+    name = PurePosixPath(file.path).name
+    with suppress(ProducerError, KeyError, TypeError, ValueError, RecursionError):
+        if name in {BATCH_FILE, STAGE_FILE}:
+            stages = json.loads(file.read(DOCUMENT_BYTES_MAX))["stages"]
+            return recorded_terms(tuple(map(StageRecord.from_json, stages)))
+        if name == CARD_FILE:  # a fetched folder has no other record of them
+            card = file.read(CARD_BYTES_MAX).decode()
+            return next(
+                (terms for terms in (CELEBA_TERMS, PORTRAITS_TERMS) if f"**Terms:** {terms}" in card), None
+            )
+    return None
+
+
+def combined_terms(found: Iterable[str | None]) -> str | None:
+    """Join the distinct terms of a folder's parts, with the restriction of `celeba-32` first."""
+    distinct = set(filter(None, found))
+    longest = (
+        terms for terms in distinct if not any(other.startswith(terms) for other in distinct - {terms})
+    )
+    ordered = sorted(longest, key=lambda terms: (not terms.startswith(CELEBA_TERMS), terms))
+    return "; other images: ".join(ordered) or None

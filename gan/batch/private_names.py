@@ -1,0 +1,36 @@
+"""Saves for its author what the table of a private batch omits: the names of its files and people, and some labels."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from ...media.dataset.table import FILE_NAME, IMAGES
+from ...media.files.atomic_write import Durability, write_file
+from ..faces.generation import image_name
+from .image_folder import ImageFolder
+
+
+def keep_names(folder: Path, source: ImageFolder, indices: Sequence[int], *, batch_name: str) -> Path:
+    """Write the complete labels of the images `indices` to a file in `folder` that only its owner can read.
+
+    The file's name ends with a hash of its content, so a later batch of the same name does not replace it.
+    """
+    table = source.labels.table(source.names, is_private=False)
+    rows = (
+        {
+            FILE_NAME: f"{IMAGES}/{image_name(index)}",
+            **{name: values[index] for name, values in table.items()},
+        }
+        for index in indices
+    )
+    content = "".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows).encode(
+        errors="backslashreplace"
+    )
+    path = folder / f"{batch_name[:40]}-{hashlib.sha256(content).hexdigest()[:16]}.jsonl"
+    for level in (folder.parent, folder):
+        level.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_file(path, content, mode=0o600, durability=Durability.NAME)
+    return path

@@ -1,0 +1,193 @@
+"""Reads all columns of the label tables in a folder of images, and matches their rows to the images.
+
+A table is named `metadata` or `labels`, and is CSV or JSON Lines. Each column gets one type, because Hugging Face's
+`datasets` cannot load mixed ones.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import unicodedata
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import PurePosixPath
+from typing import Final
+
+from ..errors import DatasetError
+from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
+from .identities import PERSON_COLUMNS
+from .ingest_statistics import IngestStatistics
+from .label_path_matching import FILE_COLUMNS, TableValues, match_tables
+from .list_files import File
+
+MAX_COLUMNS: Final = 256
+_TABLE_NAME: Final = re.compile(r"(metadata|labels)(\.(jsonl|csv|tsv|txt))+")
+_OTHER_TABLE: Final = re.compile(r".*\.(jsonl|csv|tsv|xlsx?|ods|parquet)|(metadata|labels|dataset)\.json")
+_FILE_COLUMNS: Final = ("file_name", *FILE_COLUMNS, "image_path", "file_path", "filepath", "image_name")
+_NO_HEADING: Final = re.compile(r"|unnamed: \d+")
+"""Matches the heading of the row numbers that pandas adds."""
+_MISSING: Final = frozenset({"na", "n/a", "#n/a", "nan", "null", "-"})
+_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]{0,17})(\.[0-9]+)?(e[-+]?[0-9]{1,2})?")
+"""Matches a number. One with leading zeros, or too long for 64 bits, is an identifier."""
+_THOUSANDS: Final = re.compile(r"-?[1-9]\d{0,2},\d{3}")
+
+Cells = dict[str, object]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Row:
+    line: int
+    file: str
+    cells: Cells
+
+
+class LabelTables:
+    """Collects a folder's tables. Whatever cannot be used is noted in `statistics`."""
+
+    def __init__(self, statistics: IngestStatistics) -> None:
+        self._statistics = statistics
+        self._tables: dict[str, list[_Row]] = {}
+        self._problems: defaultdict[str, list[str]] = defaultdict(list)
+
+    def take(self, file: File) -> bool:
+        """Read `file` if it is a label table, and return whether it is.
+
+        Raises:
+            DatasetError: the table is malformed.
+        """
+        name = PurePosixPath(file.path).name.lower()
+        if not _TABLE_NAME.fullmatch(name):
+            if _OTHER_TABLE.fullmatch(name):
+                self._problems["tables that are not read, unlike labels.csv and metadata.jsonl"].append(
+                    file.path
+                )
+            return False
+        rows = [_row(*item) for item in (_json_rows if ".jsonl" in name else _csv_rows)(file)]
+        if not any(row.file for row in rows):
+            self._problems["tables without labels, or without a column file_name"].append(
+                f"{file.path}, which starts with {first_line(file)[:80]!r}"
+            )
+            return False
+        self._tables[file.path] = rows
+        self._statistics.tables += 1
+        return True
+
+    def columns(self, paths: Sequence[str]) -> dict[str, list[object]]:
+        """Return each column by its name in lower case, with a value or None for each of the images `paths`."""
+        names = dict.fromkeys(name for rows in self._tables.values() for row in rows for name in row.cells)
+        if len(names) > MAX_COLUMNS:
+            raise DatasetError(f"the label tables have {len(names):,} columns; the limit is {MAX_COLUMNS}")
+        columns: dict[str, list[object]] = {name: [None] * len(paths) for name in names}
+        unlisted = set(range(len(paths)) if self._tables else ())
+        for table, row, index in self._matches(paths):
+            unlisted.discard(index)
+            for name, value in row.cells.items():
+                if value is not None:
+                    if (earlier := columns[name][index]) not in (None, value) and str(earlier) != str(value):
+                        self._problems["labels that replace another label of the same image"].append(
+                            f"{name!r} in {table} line {row.line}"
+                        )
+                    columns[name][index] = value
+        self._problems["images that no table lists"] = [paths[index] for index in sorted(unlisted)]
+        self._statistics.remarks += (
+            f"{kind}: {len(places):,}, first {places[0]}" for kind, places in self._problems.items() if places
+        )
+        return {
+            name: _of_one_type(values) for name, values in columns.items() if values.count(None) < len(values)
+        }
+
+    def _matches(self, paths: Sequence[str]) -> Iterator[tuple[str, _Row, int]]:
+        """Yield each row with its table and its image's index. A table is about its own folder, if that has images."""
+        below: defaultdict[PurePosixPath, dict[str, int]] = defaultdict(dict)
+        folders = {PurePosixPath(), *(PurePosixPath(table).parent for table in self._tables)}
+        for index, path in enumerate(map(PurePosixPath, paths if self._tables else ())):
+            for folder in folders.intersection(path.parents):
+                below[folder][str(path.relative_to(folder))] = index
+        for table, rows in self._tables.items():
+            images = below[PurePosixPath(table).parent] or below[PurePosixPath()]
+            files = TableValues(folder="", values={row.file: row.file for row in rows})
+            found = match_tables([files], list(images))
+            counts = Counter(found)
+            single = {
+                file: index for file, index in zip(found, images.values(), strict=True) if counts[file] == 1
+            }
+            for row in rows:
+                if (match := images.get(row.file, single.get(row.file))) is not None:
+                    yield table, row, match
+                else:
+                    kind = "rows that fit several images" if counts[row.file] else "rows that name no image"
+                    self._problems[kind].append(f"{table} line {row.line}")
+
+
+def _row(line: int, cells: Cells) -> _Row:
+    file = cells.pop(_file_column(frozenset(cells)), None)
+    labels = {name: value for name, value in cells.items() if not _NO_HEADING.fullmatch(name)}
+    return _Row(line=line, file="" if file is None else str(file), cells=labels)
+
+
+def _file_column(columns: Columns) -> str:
+    """Return the column that names the image, or "file_name" if there is none."""
+    return next((name for name in _FILE_COLUMNS if name in columns), _FILE_COLUMNS[0])
+
+
+def _json_rows(file: File) -> Iterator[tuple[int, Cells]]:
+    for number, line in enumerate(re.split(r"\r\n?|\n", read_text(file, MAX_TABLE_BYTES)), 1):
+        if text := line.strip("\ufeff\x1a \t"):
+            try:
+                cells = json.loads(text, parse_constant=_finite, parse_float=_finite).items()
+            except (ValueError, RecursionError, AttributeError) as error:
+                raise DatasetError(
+                    f"{file.path} line {number} is not a JSON object", hint="write one object on each line"
+                ) from error
+            yield number, {name.strip().lower(): value for name, value in cells}
+
+
+def _finite(text: str) -> float | None:
+    return number if math.isfinite(number := float(text)) else None
+
+
+def _csv_rows(file: File) -> Iterator[tuple[int, Cells]]:
+    rows = list(read_table(file, lambda names: _file_column(names) in names and len(names - {""}) > 1) or ())
+    headings = Counter(filter(None, rows[0].headings if rows else ()))
+    if len(headings) > MAX_COLUMNS + 1:
+        raise DatasetError(f"{file.path} has {len(headings):,} columns; the limit is {MAX_COLUMNS}")
+    if twice := [name for name, count in headings.items() if count > 1]:
+        raise DatasetError(f"{file.path} has two columns named {twice[0]!r}", hint="rename one of them")
+    if split := split_cell_lines(rows, PERSON_COLUMNS):
+        raise DatasetError(
+            f"{file.path} line {split[0]} has more cells than the table has columns",
+            hint='put a value with a comma in quotes, as in "Lee, Ann", and give every column a heading',
+        )
+    named = _file_column(frozenset(headings))
+    rows = [
+        row for row in rows if row.cells.get(named, "").lower() != named
+    ]  # joined tables repeat their header
+    columns = {name: _parsed([row.cells.get(name, "") for row in rows]) for name in headings}
+    for place, row in enumerate(rows):
+        cells = {name: values[place] for name, values in columns.items()}
+        yield row.line, cells | {named: row.cells.get(named)}
+
+
+def _parsed(cells: list[str]) -> list[object]:
+    """Return the cells of a column as numbers or truth values if all are such, and otherwise as text."""
+    texts = [unicodedata.normalize("NFKC", cell).lower().replace("\N{MINUS SIGN}", "-") for cell in cells]
+    texts = ["" if text in _MISSING else text for text in texts]
+    if any("," in text and not _THOUSANDS.fullmatch(text) for text in texts):
+        texts = [text.replace(",", ".") for text in texts]
+    filled = set(texts) - {""}
+    if filled and (filled <= {"true", "false"} or all(map(_NUMBER.fullmatch, filled))):
+        return [json.loads(text) if text else None for text in texts]
+    return [cell or None for cell in cells]
+
+
+def _of_one_type(values: list[object]) -> list[object]:
+    kinds = {type(value) for value in values if value is not None}
+    fits = all(abs(value) < 2**63 for value in values if isinstance(value, int))
+    if fits and kinds == {int, float}:
+        return [float(value) if isinstance(value, int) else value for value in values]
+    if fits and len(kinds) == 1:
+        return values
+    return [value if isinstance(value, str | None) else json.dumps(value) for value in values]
