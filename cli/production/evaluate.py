@@ -125,10 +125,10 @@ def evaluate(
     pixel statistics, speed and, if the run folder has the training state, the discriminator's accuracy. The
     same figures for real training faces are printed for comparison.
     """
-    from ...gan.data.face_framing import framed_like_portraits
     from ...gan.device import open_device
     from ...gan.faces.generation import draws_portraits
     from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+    from ...gan.faces.training_framing import portrait_views, training_crop, training_digest
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
     from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
@@ -145,7 +145,8 @@ def evaluate(
     loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
     faces = load_faces(data, loaded.width, people=loaded.people)
     if draws_portraits(loaded):
-        faces = framed_like_portraits(data, faces).named_by(loaded.people)
+        views = portrait_views(data, faces, training_crop(loaded), training_digest(stages))
+        faces = (views[0] if views else faces).named_by(loaded.people)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with bars() as report:
         result = evaluation.evaluate(

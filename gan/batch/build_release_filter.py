@@ -14,8 +14,9 @@ import numpy as np
 from threadpoolctl import threadpool_limits
 
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
-from ..data.face_framing import FaceFraming, SquareCrop, framed_like_portraits, recognise_framing
+from ..data.face_framing import SquareCrop
 from ..data.identities import PeopleRule, PeopleSource
+from ..faces.training_framing import portrait_views
 from .release_filter import ReferenceFilter, compared_side
 
 FACE_SIDE_MAX = 256
@@ -64,15 +65,9 @@ class ReferenceFaces:
         faces = open_dataset(
             self.path, resolution=reference_resolution(self.resolution, self.kind), progress=on_image
         )
-        is_training_set = self.crop is not None and faces.digest == self.training_digest
-        views = [] if self.crop is None else [framed_like_portraits(self.path, faces, self.crop)]
-        # Other faces than the training set need not have its framing, so their own counts too.
-        if (
-            self.is_for_portraits
-            and not is_training_set
-            and recognise_framing(faces.images) is not FaceFraming.DETECT
-        ):
-            views.insert(0, framed_like_portraits(self.path, faces))
+        views = (
+            portrait_views(self.path, faces, self.crop, self.training_digest) if self.is_for_portraits else []
+        )
         release_filter = calibrate_filter(
             views[0] if views else faces,
             holdout_share=self.holdout_share,

@@ -10,12 +10,11 @@ from pathlib import Path
 from typing import Self
 
 from ...consensus.audit.model_terms import joined_terms
-from ...consensus.enums_and_permissions import StageType
 from ...media.marks.generator_model import Model
 from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, draws_portraits
 from ..faces.load_generator import find_built_in
-from ..faces.training_framing import training_crop
+from ..faces.training_framing import training_crop, training_digest
 from ..provenance_records import StageRecord, terms_of, training_record
 from .build_release_filter import ReferenceFaces
 from .image_folder import ImageFolder
@@ -78,7 +77,6 @@ class BatchSource:
     ) -> ReferenceFaces:
         """Describe a release filter that sees the real faces at `path` as this source's model saw them."""
         loaded = self.loaded
-        data_sets = [stage.artifact.hex() for stage in self.stages if stage.stage_type is StageType.DATASET]
         return ReferenceFaces(
             path=path.resolve(),
             kind=kind,
@@ -88,5 +86,5 @@ class BatchSource:
             people=loaded.people,
             is_for_portraits=draws_portraits(loaded),
             crop=training_crop(loaded),
-            training_digest=data_sets[-1] if data_sets else None,
+            training_digest=training_digest(self.stages),
         )

@@ -51,7 +51,7 @@ def discard_unfinished(out: Path) -> None:
 
 @contextmanager
 def open_run(out: Path) -> Iterator[UnfinishedRun]:
-    """Create and lock the run of the batch folder `out`. After an error, it stays only if it holds any work.
+    """Create and lock the run of the batch folder `out`. After an error, a new run stays only if it holds any work.
 
     Raises:
         BatchFolderError: another process is making that batch.
@@ -68,10 +68,11 @@ def open_run(out: Path) -> Iterator[UnfinishedRun]:
             ) from error
         except OSError:
             pass  # some network file systems have no locks
+        is_new = not (run.folder / RUN_FILE).exists()
         try:
             yield run
         except Exception:
-            if not run.holds_work:
+            if (is_new and not run.holds_work) or not (run.folder / RUN_FILE).exists():
                 discard_unfinished(out)
             raise
         discard_unfinished(out)

@@ -47,6 +47,7 @@ class FaceSet:
         people_source: where `identities` come from.
         files: every image file, with the duplicates, for private runs. Empty in a subset.
         record_warnings: what the operator of a private run should know about how files became its records.
+        path: the folder or archive from which the files can be read again, if there is one.
     """
 
     images: Pixels
@@ -59,6 +60,7 @@ class FaceSet:
     people_source: PeopleSource = PeopleSource.TABLE
     files: tuple[SourceImage, ...] = field(default=(), compare=False, repr=False)
     record_warnings: tuple[str, ...] = ()
+    path: Path | None = field(default=None, compare=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -198,6 +200,7 @@ def open_dataset(
         former_digest=intake.former_digest,
         people_source=people.source,
         files=_source_images(intake, people),
+        path=path,
     )
 
 

@@ -6,14 +6,18 @@ Real faces can be compared with generated ones only in that framing. The run rec
 from __future__ import annotations
 
 import zipfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
-from ..data.face_framing import SquareCrop
+from ...consensus.enums_and_permissions import StageType
+from ..data.datasets import FaceSet
+from ..data.face_framing import FaceFraming, SquareCrop, framed_like_portraits, recognise_framing
 from ..errors import CheckpointError
 from ..model.portrait_code import SIDE
+from ..provenance_records import StageRecord
 from .onnx_generator import OnnxGenerator
 
 CROP_KEY: Final = "training_crop"
@@ -48,3 +52,22 @@ def training_crop(generator: object) -> SquareCrop | None:
 def crop_of_labels(origin: complex, step: complex) -> SquareCrop:
     """Convert the two numbers of `PortraitLabels.framing` to a crop."""
     return SquareCrop(left=float(origin.real), top=float(origin.imag), side=float(abs(step) * SIDE))
+
+
+def training_digest(stages: Sequence[StageRecord]) -> str | None:
+    """Return the digest of the data set that a generator's records name."""
+    return next(
+        (stage.artifact.hex() for stage in reversed(stages) if stage.stage_type is StageType.DATASET), None
+    )
+
+
+def portrait_views(path: Path, faces: FaceSet, crop: SquareCrop | None, digest: str | None) -> list[FaceSet]:
+    """Return the faces of `path` in each framing in which a portrait generator may have seen them, the likeliest first.
+
+    Training cut `crop` out of the data set with this `digest`. Other faces need not have the same margins, so their
+    own framing counts too, if it is recognised. The list is empty if nothing is known.
+    """
+    views = [] if crop is None else [framed_like_portraits(path, faces, crop)]
+    if (crop is None or faces.digest != digest) and recognise_framing(faces.images) is not FaceFraming.DETECT:
+        views.insert(0, framed_like_portraits(path, faces))
+    return views

@@ -16,6 +16,8 @@ import onnx
 import torch
 from torch import Tensor, nn
 
+from ..data.face_framing import SquareCrop
+from ..faces.training_framing import CROP_KEY
 from ..model.checkpoints import METADATA_KEY
 from ..model.config import BASE_RESOLUTION, TrainingConfig, to_json
 from ..model.layers import RGB, SelfAttention
@@ -44,8 +46,10 @@ def narrowed(codes: Tensor) -> Tensor:
 
 
 @torch.no_grad()
-def export_portraits(generator: PortraitGenerator, config: TrainingConfig, *, images_seen: int) -> bytes:
-    """Return the ONNX file of a generator, which must be on the CPU.
+def export_portraits(
+    generator: PortraitGenerator, config: TrainingConfig, *, images_seen: int, crop: SquareCrop | None = None
+) -> bytes:
+    """Return the ONNX file of a generator, which must be on the CPU. `crop` is the framing of its training images.
 
     Raises:
         CheckpointError: a sum could be rounded, for example because the weights are not finite.
@@ -62,8 +66,10 @@ def export_portraits(generator: PortraitGenerator, config: TrainingConfig, *, im
     images = graph.node("DepthToSpace", graph.node("Mul", planes, planes.unit), blocksize=2, mode="CRD")
     model = graph.model({"code": (DIMENSION,)}, graph.node("Clip", images, -1.0, 1.0), (RGB, SIDE, SIDE))
     about = {"format": FORMAT, "config": json.loads(to_json(config)), "images_seen": images_seen}
+    framing = {} if crop is None else {CROP_KEY: str(crop)}
     onnx.helper.set_model_props(
-        model, {METADATA_KEY: json.dumps(about, sort_keys=True), UNITS_KEY: json.dumps(graph.units)}
+        model,
+        {METADATA_KEY: json.dumps(about, sort_keys=True), UNITS_KEY: json.dumps(graph.units), **framing},
     )
     onnx.checker.check_model(model)
     return bytes(model.SerializeToString())

@@ -13,23 +13,30 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Final
 
-import cv2
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
 
 from ...media.anonymization.alignment import Placement
 from ...media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
 from ...media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
 from ...media.files.atomic_write import write_file
 from ..data.datasets import FaceSet, Pixels
-from ..data.face_framing import FACE_CENTRE, FAIRFACE_CENTRE, FAIRFACE_CROP_WIDTH
+from ..data.face_framing import (
+    FACE_CENTRE,
+    FAIRFACE_CENTRE,
+    FAIRFACE_CROP_WIDTH,
+    SquareCrop,
+    framed_like_portraits,
+)
 from ..data.fairface import LabelledImage, Network
 from ..errors import CheckpointError, DatasetError
+from ..faces.training_framing import LABELS_FILE as LABELS_FILE  # noqa: PLC0414 - a part of the labels' format
+from ..faces.training_framing import crop_of_labels
 from ..model.face_embedding import FaceEmbedding
 from ..model.portrait_code import SIDE, YAW_UNIT
 from .measurements import Measurements, measure_faces
 
-LABELS_FILE: Final = Path("operator-only", "portrait-labels.npz")
 FORMAT: Final = "facechain-portrait-labels-1"
 KEPT_SHARE: Final = 0.5
 """The share of each group of photographs that is kept, if the data set is large."""
@@ -67,10 +74,18 @@ class PortraitLabels:
     sign in a mirror, and then its pitch, its offset downwards and its size."""
     embeddings: Floats
     """dlib's embedding of each face (N, 128)."""
+    is_cut_from_files: bool = True
+    """False for a run of release 0.5.0, which shrank each photograph to 128 pixels before it cut out the face."""
+
+    @property
+    def crop(self) -> SquareCrop:
+        return crop_of_labels(*self.framing)
 
     def portraits(self, faces: FaceSet) -> FaceSet:
         """Return the chosen photographs of `faces`, in the tight framing and at the generator's resolution."""
         chosen = faces.subset(np.isin(faces.names, self.names))
+        if self.is_cut_from_files and faces.path is not None:
+            return framed_like_portraits(faces.path, chosen, self.crop)
         return replace(chosen, images=_framed(chosen.images, self.framing))
 
     def rows_of(self, faces: FaceSet) -> NDArray[np.int64]:
@@ -98,7 +113,8 @@ def read_labels(run: Path) -> PortraitLabels | None:
         with path.open("rb") as opened, np.load(opened, allow_pickle=False) as file:
             if file["format"] != FORMAT:
                 raise ValueError(f"its format is not {FORMAT}")
-            stored = {field.name: file[field.name] for field in fields(PortraitLabels)}
+            found = {**file, "is_cut_from_files": bool(file.get("is_cut_from_files"))}
+            stored = {field.name: found[field.name] for field in fields(PortraitLabels)}
     except (OSError, EOFError, KeyError, ValueError, zipfile.BadZipFile) as error:
         raise CheckpointError(
             f"cannot read the labels {path}: {error}", hint="delete the file, and training makes it again"
@@ -189,11 +205,8 @@ def _framing(placements: NDArray[np.complex128]) -> NDArray[np.complex128]:
 
 
 def _framed(images: Pixels, framing: NDArray[np.complex128]) -> Pixels:
-    origin, step = framing * images.shape[1]
-    if (origin, step) == (0, 1):
-        return images
-    placement = Placement(origin=origin + (step - 1) / 2 * (1 + 1j), step=step)
-    return np.stack([placement.cut(image, SIDE, interpolation=cv2.INTER_CUBIC) for image in images])
+    crop = crop_of_labels(*framing)
+    return images if crop.is_whole else np.stack([crop.cut(Image.fromarray(image), SIDE) for image in images])
 
 
 def _geometry(values: Floats, placements: NDArray[np.complex128]) -> Floats:

@@ -115,6 +115,8 @@ class PortraitRun(TrainingRun):
         super()._write_result()
         loaded = load_generator(self.folder / GENERATOR_FILE)
         generator = cast("PortraitGenerator", loaded.module)
-        content = export_portraits(generator, loaded.config, images_seen=loaded.images_seen)
+        content = export_portraits(
+            generator, loaded.config, images_seen=loaded.images_seen, crop=self._labels.crop
+        )
         write_file(self.folder / ONNX_FILE, content)
         return hashlib.sha256(content).digest()

@@ -51,7 +51,8 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
     """
     share = (
         ""
-        if run.holdout_share == DEFAULT_HOLDOUT_SHARE
+        if run.holdout_share in {0, DEFAULT_HOLDOUT_SHARE}
+        or _filter_refusal(run, faces, DEFAULT_HOLDOUT_SHARE) is None
         else f", and produce needs --holdout-share {run.holdout_share:g}"
     )
     yield (
@@ -66,8 +67,14 @@ def later_steps(run: TrainingRun, faces: FaceSet) -> Iterator[str]:
         )
     elif not (any(run.training.identities) or any(run.held_out.identities)):
         yield "privacy-report will test single images only, because nobody is named"
+    if error := _filter_refusal(run, faces, run.holdout_share if share else DEFAULT_HOLDOUT_SHARE):
+        yield f"produce --reference will refuse this data set: {error}. Without --reference, a batch has no release filter"
+
+
+def _filter_refusal(run: TrainingRun, faces: FaceSet, holdout_share: float) -> FilterError | None:
     try:
-        sides = calibration_split(faces, holdout_share=run.holdout_share, people=run.config.people)
+        sides = calibration_split(faces, holdout_share=holdout_share, people=run.config.people)
         check_calibration_faces(*sides, DEFAULT_FALSE_MATCH_RATE)
     except FilterError as error:
-        yield f"produce --reference will refuse this data set: {error}. Without --reference, a batch has no release filter"
+        return error
+    return None

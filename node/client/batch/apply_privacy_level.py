@@ -17,6 +17,10 @@ DISCLOSED: Final = (
     "every node will publish the {what} in these files: {names}. "
     "Submit with --unpublished to keep files off the nodes; `facechain erase` deletes those that are there"
 )
+GUESSABLE_SEED: Final = (
+    "{cause}, it can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then generate "
+    "these private images if they have the generator. Make them without --seed to get a random one"
+)
 
 
 def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
@@ -43,6 +47,13 @@ def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, 
             f"{folder.path} is a produced batch, whose seed would be public and lets anyone generate its images",
             advice="submit it with --private",
         )
+    if (
+        (private or unpublished)
+        and not folder.is_seed_random
+        and any("seed_commitment" in dict(stage.details) for stage in folder.stages)
+    ):
+        cause = f"{'if' if folder.is_seed_random is None else 'since'} the seed of {folder.path} was typed"
+        folder = replace(folder, warnings=(*folder.warnings, GUESSABLE_SEED.format(cause=cause)))
     if not folder.has_indices_from_names:
         return folder
     records = (replace(record, generator_index=number) for number, record in enumerate(folder.records))

@@ -120,6 +120,8 @@ class BatchFolder:
     """Whether the images are declared only partly AI-generated, as (number of consecutive images, answer) pairs."""
     models: tuple[tuple[int, str], ...] = ()
     """If `model` does not apply to all images: (number of consecutive images, label in `stages`) pairs."""
+    is_seed_random: bool | None = None
+    """False if the author made up the seed from which the images were generated, and None if that is not recorded."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -359,6 +361,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         public=public,
         seed=facts.optional_hash("seed"),
         seed_commitment=_commitment(stages),
+        is_seed_random=facts.flag("random_seed") if "random_seed" in content else None,
         micro_batch=facts.number("micro_batch"),
         manifest_hash=facts.hash("manifest_sha256"),
         stages=stages,

@@ -20,6 +20,7 @@ from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
 from .planning import DraftOptions, draft_batch
+from .produced_batch_checks import check_produced_batch
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -62,6 +63,10 @@ class Submitter:
         folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)
+        with suppress(
+            UnreachableError
+        ):  # the batch goes into the outbox, and is checked when it is delivered
+            await check_produced_batch(self.client, self.outbox, draft)
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
         if options.get("model") is not None and not _models(draft) <= _models(group.draft()):
@@ -105,12 +110,22 @@ class Submitter:
         )
         with group.locked():
             try:
+                await self._check_unsent(group)
                 return await delivery.run(wait=wait)
             except ClientError as error:
                 receipt = delivery.receipt
                 is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
                 self.on_failure(error, receipt if is_begun else None)
                 raise
+
+    async def _check_unsent(self, group: OutboxBatch) -> None:
+        if group.receipt() is not None:
+            return
+        try:
+            await check_produced_batch(self.client, self.outbox, group.draft())
+        except UsageError as error:
+            error.advice = f"delete {group.path}; then {error.advice}"
+            raise
 
 
 class DeliveryOptions(TypedDict):

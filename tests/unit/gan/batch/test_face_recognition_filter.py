@@ -41,10 +41,11 @@ def test_a_training_person_is_rejected_in_another_photograph(people):
     release = calibrate_filter(people, holdout_share=0.5, false_match_rate=1e-4, kind="face")
     training, held_out = split_by_identity(people, holdout_share=0.5)
     assert release.check(elsewhere(training.images[:16], 2)).accepted.mean() < 0.2
-    assert release.check(held_out.images[:16]).accepted.mean() > 0.8
+    assert not release.check(held_out.images[:16]).accepted.any()
+    assert release.calibration.unrelated_rejected < 0.2
     facts = release.facts()
     assert (release.name, facts["framing"]) == ("top-1-face-similarity", CELEBA_CROP.name)
-    assert (facts["references"], facts["impostor_pairs"]) == (len(training), len(training) * len(held_out))
+    assert (facts["references"], facts["impostor_pairs"]) == (len(people), len(training) * len(held_out))
     assert facts["false_match_rate"] <= 1e-4
     assert all(
         isinstance(value, int | float | str) and "person_" not in str(value) for value in facts.values()

@@ -6,12 +6,15 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from facechain.gan.batch.source import BatchSource
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import open_device
 from facechain.gan.errors import CheckpointError, DatasetError
+from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.portrait_training.labels import (
     LABELS_FILE,
+    PortraitLabels,
     attributes_of,
     choose_photographs,
     label_portraits,
@@ -21,6 +24,8 @@ from facechain.gan.portrait_training.measurements import Measurements
 from facechain.gan.portrait_training.run import open_labels
 from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import AGE, SKIN, YAW
+from support.faces import made_faces, write_folder
+from support.onnx_generators import write_portraits
 from support.portrait_training import detector_for, skin_coloured_faces
 
 
@@ -95,3 +100,38 @@ def test_fairface_gives_age_and_sex_and_its_folder_val_is_left_out(tmp_path):
     (run / LABELS_FILE).write_bytes((run / LABELS_FILE).read_bytes()[:500])
     with pytest.raises(CheckpointError, match="cannot read the labels"):
         read_labels(run)
+
+
+def labels_of_the_middle(faces):
+    unused = dict.fromkeys(("attributes", "geometry", "embeddings"), np.zeros(1))
+    framing = np.array([0.25 + 0.375j, 0.5 / 128])
+    return PortraitLabels(digest=faces.digest, names=np.array(faces.names), framing=framing, **unused)
+
+
+def test_faces_are_cut_before_they_are_shrunk_except_in_a_run_of_0_5_0(tmp_path):
+    photograph = np.random.default_rng(0).integers(0, 256, (256, 256, 3), np.uint8)
+    Image.fromarray(photograph).save(tmp_path / "face.png")
+    faces = open_dataset(tmp_path, resolution=128)
+    labels_of_the_middle(faces).save(tmp_path)
+    assert np.array_equal(read_labels(tmp_path).portraits(faces).images[0], photograph[96:224, 64:192])
+
+    with np.load(tmp_path / LABELS_FILE) as file:
+        earlier = {name: file[name] for name in file if name != "is_cut_from_files"}
+    np.savez(tmp_path / LABELS_FILE, **earlier)
+    assert read_labels(tmp_path).portraits(faces).images.std() < photograph.std() / 2
+
+
+def test_the_release_filter_rejects_the_images_that_a_run_trains_on(tmp_path):
+    data = write_folder(made_faces(people=210, per_person=1, side=32), tmp_path / "faces")
+    faces, run = open_dataset(data, resolution=128), tmp_path / "run"
+    labels = labels_of_the_middle(faces)
+    source = BatchSource.of_generator(*open_any_generator(write_portraits(run / "generator.onnx", side=16)))
+    options, trained = (
+        {"kind": "pixels", "false_match_rate": 1e-4, "holdout_share": 0.5},
+        labels.portraits(faces),
+    )
+    unaware = source.reference_faces(data, **options).open_filter()
+    assert unaware.check(trained.images).accepted.mean() > 0.5
+    assert "framing of the reference faces is not known" in unaware.warnings[-1]
+    labels.save(run)
+    assert not source.reference_faces(data, **options).open_filter().check(trained.images).accepted.any()

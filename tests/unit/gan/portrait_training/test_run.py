@@ -12,6 +12,8 @@ import torch
 from facechain.gan.data.datasets import open_dataset
 from facechain.gan.device import open_device
 from facechain.gan.errors import ConfigError
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.faces.training_framing import training_crop
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, override
 from facechain.gan.model.networks import make_generator
 from facechain.gan.portrait_training.labels import LABELS_FILE, read_labels
@@ -72,6 +74,11 @@ def test_a_mirrored_face_is_trained_with_the_mirrored_code(trained):
     rows = [int((both - image).abs().sum(dim=(1, 2, 3)).argmin()) for image in images]
     assert min(rows) < len(both) // 2 <= max(rows)
     assert np.array_equal(codes, trainer._faces.codes[rows])
+
+
+def test_the_exported_file_records_the_framing(trained, labels, tmp_path):
+    loaded, _ = open_any_generator(shutil.copy(trained[1].generator, tmp_path))
+    assert training_crop(loaded) == labels.crop
 
 
 def test_every_layer_of_the_generator_learns(trained):

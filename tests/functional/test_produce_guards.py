@@ -1,0 +1,118 @@
+"""`produce` and `submit` neither lose nor publish a private seed, and keep the terms of `celeba-32`."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.audit.model_terms import CELEBA_TERMS
+from facechain.node.client.submitting import produced_batch_checks
+from support.commands import output
+from support.onnx_generators import write_generator
+
+pytestmark = pytest.mark.usefixtures("keeper")
+
+SEND = ("--key", "sam", "--wait", "1")
+PRODUCE = ("produce", "--count", "2", "--micro-batch", "2", *SEND)
+OWN = (*PRODUCE, "--generator", "g.onnx")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_generator(Path("g.onnx"), side=16)
+
+
+def story(capsys, batch):
+    return output(capsys, "audit", f"{batch}/images/00000000.png")["claims"][0]["story"]
+
+
+def refusal(capsys, *arguments):
+    assert run(arguments) == 3
+    return capsys.readouterr().err
+
+
+def test_the_same_command_submits_a_private_batch_after_an_outage(silent, data_dir, capsys):
+    command = (*OWN, "--private", "--out", "batch")
+    assert run([*command, "--api", silent]) == 4
+    (kept,) = (data_dir / "seeds").glob("*.seed")
+    assert str(kept) in capsys.readouterr().err
+    assert "already exists, with 2 private images" in refusal(capsys, *OWN, "--out", "batch")
+    seed = output(capsys, *command)["seed"]
+    assert seed == kept.read_text().strip()
+    audit = ("audit", "batch/images/00000001.png", "--regenerate", "--generator", "g.onnx", "--seed", seed)
+    assert output(capsys, *audit)["exact"]
+    assert "already exists" in refusal(capsys, *command)
+
+
+def test_a_deleted_batch_is_not_continued(silent, capsys):
+    assert run([*OWN, "--out", "batch", "--api", silent]) == 4
+    shutil.rmtree("batch")
+    assert output(capsys, *OWN, "--out", "batch", "--count", "3")["images"] == 3
+
+
+@pytest.mark.parametrize("known_to", ["chain", "outbox"])
+def test_first_does_not_publish_the_seed_of_a_batch_that_submit_made_private(
+    known_to, silent, data_dir, capsys
+):
+    seed = output(capsys, *OWN, "--out", "batch", "--no-submit")["seed"]
+    private = ("submit", "--batch", "batch", "--private", *SEND)
+    if known_to == "chain":
+        assert output(capsys, *private)["warnings"] == []
+        shutil.rmtree(data_dir / "outbox")
+    else:
+        assert run([*private, "--api", silent]) == 4
+    more = (*OWN, "--seed", seed, "--first", "2")
+    assert "would publish the seed of a private batch" in refusal(capsys, *more, "--out", "more")
+    assert run([*more, "--out", "queued", "--api", silent]) == 4
+    assert run(["submit", "--resume"]) == 3
+    assert "would publish the seed" in capsys.readouterr().err
+    assert run(["audit", "queued/images/00000002.png"]) == 1
+
+
+def test_added_images_are_reproduced_from_the_chain(capsys):
+    seed = output(capsys, *OWN, "--out", "batch")["seed"]
+    output(capsys, *OWN, "--seed", seed, "--first", "3", "--out", "more")
+    assert output(capsys, "audit", "more/images/00000003.png", "--regenerate", "--generator", "g.onnx")[
+        "exact"
+    ]
+
+
+def test_submit_warns_of_a_typed_seed_in_a_private_batch(capsys):
+    output(capsys, *OWN, "--seed", "readme", "--out", "batch", "--no-submit")
+    submit = ("submit", "--batch", "batch", *SEND)
+    assert output(capsys, *submit, "--dry-run")["warnings"] == []
+    assert "since the seed of batch was typed" in output(capsys, *submit, "--private")["warnings"][0]
+    as_in_0_5_0 = json.loads(Path("batch/batch.json").read_text())
+    del as_in_0_5_0["random_seed"]
+    Path("batch/batch.json").write_text(json.dumps(as_in_0_5_0))
+    assert (
+        "if the seed of batch was typed" in output(capsys, *submit, "--encrypt", "--dry-run")["warnings"][0]
+    )
+
+
+def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys):
+    output(capsys, *OWN, "--terms", "CC0", "--out", "own")
+    statement = ("--model-statement", story(capsys, "own")["model"]["id"])
+    output(capsys, *OWN, *statement, "--out", "same")
+    assert story(capsys, "same")["terms"] == "CC0"
+    assert "another generator made" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
+    assert "lacks the terms" in refusal(capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy")
+
+    async def unchecked_as_in_0_5_0(*_):
+        pass
+
+    monkeypatch.setattr(produced_batch_checks, "_check_model", unchecked_as_in_0_5_0)
+    output(capsys, "submit", "--batch", "celeba", *SEND)
+    assert story(capsys, "celeba")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
+
+
+@pytest.mark.parametrize("images", ["work/faces", "work", "faces.zip"])
+def test_stated_terms_are_added_to_those_of_a_folder(images, capsys):
+    output(capsys, "generate", "--count", "2", "--micro-batch", "2", "--out", "work/faces")
+    shutil.make_archive("faces", "zip", "work")
+    output(capsys, *PRODUCE, "--images", images, "--model", "mine", "--terms", "CC0", "--out", "batch")
+    assert story(capsys, "batch")["terms"] == f"{CELEBA_TERMS}; the author also states: CC0"
+    assert CELEBA_TERMS in Path("batch/README.md").read_text()

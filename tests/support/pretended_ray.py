@@ -1,0 +1,47 @@
+"""A stand-in for the module `ray`, for clusters that no test machine has. Its tasks run in this process.
+
+Like Ray, it pickles a task's arguments, finishes tasks in any order, and runs none that lacks its GPU.
+`tests/functional/test_produce_on_ray.py` uses the real one.
+"""
+
+import pickle
+from types import SimpleNamespace
+
+
+class RayError(Exception):
+    pass
+
+
+class PretendedRay:
+    exceptions = SimpleNamespace(
+        RayTaskError=RayError, OutOfMemoryError=RayError, WorkerCrashedError=RayError, NodeDiedError=RayError
+    )
+
+    def __init__(self, *, on_init=lambda: None, grows_to=None, **resources):
+        """`grows_to` has the resources that an autoscaler adds once tasks are waiting."""
+        self.most_tasks = 0
+        self._on_init, self._resources, self._grows_to = on_init, resources, grows_to or {}
+
+    def init(self, **_):
+        self._on_init()
+
+    def shutdown(self):
+        pass
+
+    def cluster_resources(self):
+        return self._resources
+
+    def remote(self, *, num_gpus=0, **_):
+        return lambda work: SimpleNamespace(remote=lambda *given: (work, pickle.dumps(given), num_gpus))
+
+    def wait(self, tasks, timeout=None):
+        self._resources |= self._grows_to
+        self.most_tasks = max(self.most_tasks, sum(work.__name__ == "_render" for work, *_ in tasks))
+        if tasks[-1][2] > self._resources.get("GPU", 0):
+            assert timeout is not None, "this would wait for ever"
+            return [], tasks
+        return tasks[-1:], tasks[:-1]
+
+    def get(self, task):
+        work, given, _ = task
+        return work(*pickle.loads(given))

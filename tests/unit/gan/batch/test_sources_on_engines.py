@@ -1,0 +1,133 @@
+"""`produce` with each source and a release filter that rejects something, in one process and on Ray's engine."""
+
+import json
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import onnx
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.gan.batch import description
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import BUILT_IN, file_digest
+from facechain.gan.faces.training_framing import CROP_KEY
+from support.commands import output
+from support.faces import made_faces, write_folder
+from support.onnx_generators import write_generator, write_portraits
+from support.pretended_ray import PretendedRay
+
+FILTER = ("--reference", "real", "--holdout-share", "0.5", "--false-match-rate", "1e-4")
+BATCH = ("produce", "--no-submit", "--count", "12", "--clusters", "2", "--cluster-by", "pixels")
+RAY = ("--engine", "ray", "--ray-address", "pretended")
+PORTRAITS = ("--generator", "p.onnx", "--per-person", "3", "--with", "age=20-29,70+")
+COPIED = (1, 5, 9)
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_with_generators(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
+    monkeypatch.setitem(sys.modules, "ray", PretendedRay(CPU=2))
+    write_generator(Path("g.onnx"), side=16)
+    model = onnx.load(write_portraits(Path("p.onnx"), side=16))
+    model.metadata_props.add(key=CROP_KEY, value="0.5 0.5 0.5")
+    onnx.save(model, "p.onnx")
+
+
+def pixels(path):
+    with Image.open(path) as image:
+        return np.asarray(image)
+
+
+def write_real_faces(*, margin=0):
+    """Write a data set that has the images `COPIED` of the folder `all`, some of them among the held-out people."""
+    faces = made_faces(people=210, per_person=1)
+    faces.images[: len(COPIED)] = [pixels(f"all/{index:08d}.png") for index in COPIED]
+    images = np.pad(faces.images, ((0, 0), (margin, 0), (margin, 0), (0, 0)))
+    write_folder(replace(faces, images=images), Path("real"))
+
+
+def table(folder):
+    rows = map(json.loads, Path(folder, "metadata.jsonl").read_text().splitlines())
+    return {int(Path(row.pop("file_name")).stem): row for row in rows}
+
+
+def contents(folder):
+    return {path.relative_to(folder): path.read_bytes() for path in Path(folder).rglob("*.*")}
+
+
+def check_images(batch):
+    """Check that the batch's table lists exactly its files, which are the right ones. Return the table."""
+    rows = table(batch)
+    assert list(rows) == sorted(int(path.stem) for path in Path(batch, "images").iterdir())
+    assert len(rows) == 12
+    assert rows.keys().isdisjoint(COPIED)
+    for index in rows:
+        assert np.array_equal(pixels(f"{batch}/images/{index:08d}.png"), pixels(f"all/{index:08d}.png"))
+    return rows
+
+
+@pytest.mark.parametrize("source", ["portraits", "onnx", "torch"])
+def test_copies_of_real_faces_are_dropped_alike_on_both_engines(source, request, capsys):
+    generator = str(request.getfixturevalue("run_folder")) if source == "torch" else "g.onnx"
+    options = PORTRAITS if source == "portraits" else ("--generator", generator)
+    options += ("--seed", "s", "--micro-batch", "4")
+    output(capsys, "generate", *options, "--count", "128", "--out", "all")
+    write_real_faces(margin=16 if source == "portraits" else 0)
+    assert output(capsys, *BATCH, *options, *FILTER, "--out", "local")["rejected"] >= len(COPIED)
+    rows = check_images("local")
+    if source == "portraits":
+        people, requested = [row["person"] for row in rows.values()], table("all")
+        assert all(people.count(person) == 3 for person in people)
+        assert all(requested[index].items() <= row.items() for index, row in rows.items())
+    output(capsys, *BATCH, *options, *FILTER, *RAY, "--out", "ray")
+    assert contents("ray") == contents("local")
+
+
+def test_copies_of_real_faces_are_dropped_from_a_folder(capsys):
+    output(capsys, "generate", "--generator", "g.onnx", "--seed", "s", "--count", "24", "--out", "all")
+    write_real_faces()
+    options = (*BATCH, *FILTER, "--images", "all", "--model", "theirs", "--micro-batch", "5")
+    output(capsys, *options, "--out", "local")
+    assert all(row["source"] == f"{index:08d}.png" for index, row in check_images("local").items())
+    assert run([*options, *RAY, "--out", "ray"]) == 3
+    assert "--engine ray runs a generator" in capsys.readouterr().err
+
+
+def test_a_worker_with_other_reference_faces_refuses(monkeypatch, capsys):
+    write_folder(made_faces(people=210, per_person=1), Path("real"))
+    monkeypatch.setitem(sys.modules, "ray", PretendedRay(CPU=2, on_init=Path("real/0000/000.png").unlink))
+    assert run([*BATCH, "--generator", "g.onnx", *FILTER, *RAY, "--out", "ray"]) == 3
+    assert "other reference faces" in capsys.readouterr().err
+
+
+def test_a_worker_takes_a_built_in_generator_from_its_own_installation():
+    own = BUILT_IN["portraits"]
+    assert description.open_same_generator(Path("elsewhere/generator.onnx"), file_digest(own)).path == own
+
+
+@pytest.mark.parametrize(
+    "cluster, options, tasks",
+    [
+        ({"CPU": 48}, (), 12),
+        ({"CPU": 48}, ("--workers", "3"), 3),
+        ({"CPU": 48, "GPU": 2}, ("--device", "cuda"), 4),
+        ({"CPU": 48, "grows_to": {"GPU": 3}}, ("--device", "cuda"), 6),
+    ],
+)
+def test_the_number_of_tasks_follows_the_cluster(cluster, options, tasks, monkeypatch, capsys):
+    monkeypatch.setitem(sys.modules, "ray", ray := PretendedRay(**cluster))
+    monkeypatch.setattr(
+        description, "Renderer", lambda loaded, **given: Renderer(loaded, **given | {"device": "cpu"})
+    )
+    output(capsys, *BATCH, "--generator", "g.onnx", "--micro-batch", "1", *RAY, *options, "--out", "ray")
+    assert ray.most_tasks == tasks
+
+
+def test_a_cluster_that_gets_no_gpu_is_refused(capsys):
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, "--device", "cuda", "--out", "ray"]) == 3
+    assert "error: the Ray cluster has no GPU" in capsys.readouterr().err
