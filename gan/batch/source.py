@@ -5,18 +5,21 @@ A source knows its model's records, the terms on which its images may be used, a
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 from ...consensus.audit.model_terms import joined_terms
 from ...media.marks.generator_model import Model
-from ..errors import ConfigError
+from ..errors import ConfigError, ProducerError
 from ..faces.generation import AnyGenerator, draws_portraits
 from ..faces.load_generator import find_built_in
 from ..faces.training_framing import training_crop, training_digest
-from ..provenance_records import StageRecord, terms_of, training_record
+from ..json_files import read_document
+from ..provenance_records import STAGE_FILE, StageRecord, terms_of, training_record
 from .build_release_filter import ReferenceFaces
+from .folder import BATCH_FILE
 from .image_folder import ImageFolder
 from .provenance import declare_model
 
@@ -84,7 +87,18 @@ class BatchSource:
             holdout_share=holdout_share,
             resolution=min(loaded.width, loaded.height),
             people=loaded.people,
-            is_for_portraits=draws_portraits(loaded),
+            is_for_portraits=_holds_portraits(loaded.path)
+            if isinstance(loaded, ImageFolder)
+            else draws_portraits(loaded),
             crop=training_crop(loaded),
             training_digest=training_digest(self.stages),
         )
+
+
+def _holds_portraits(images: Path) -> bool:
+    """Return whether `generate` or `produce` filled this folder from a portrait generator."""
+    for path in (images / STAGE_FILE, images.parent / BATCH_FILE):
+        with suppress(ProducerError, KeyError, TypeError):
+            stages = map(StageRecord.from_json, (read_document(path) or {})["stages"])
+            return any("sampling" in dict(stage.details) for stage in stages)
+    return False

@@ -12,6 +12,8 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.gan.batch import description
+from facechain.gan.batch.image_folder import open_image_folder
+from facechain.gan.batch.source import BatchSource
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import BUILT_IN, file_digest
 from facechain.gan.faces.training_framing import CROP_KEY
@@ -96,6 +98,14 @@ def test_copies_of_real_faces_are_dropped_from_a_folder(capsys):
     assert all(row["source"] == f"{index:08d}.png" for index, row in check_images("local").items())
     assert run([*options, *RAY, "--out", "ray"]) == 3
     assert "--engine ray runs a generator" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("generator", ["p.onnx", "g.onnx"])
+def test_a_folder_of_portraits_states_their_framing(generator, capsys):
+    output(capsys, "generate", "--generator", generator, "--count", "1", "--out", "all")
+    source = BatchSource.of_folder(open_image_folder(Path("all")), model=None)
+    reference = source.reference_faces(Path("real"), kind="pixels", false_match_rate=1e-4, holdout_share=0.5)
+    assert reference.is_for_portraits == (generator == "p.onnx")
 
 
 def test_a_worker_with_other_reference_faces_refuses(monkeypatch, capsys):
