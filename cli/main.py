@@ -72,6 +72,7 @@ _SECTIONS: Final = {
     "Keys and roles": {
         "cli.access.key:key": "Create and manage signing keys.",
         "cli.access.role:role": "Grant and revoke roles.",
+        "cli.access.stolen_key:reinstate": "Propose to undo withdrawals of images, batches or stages.",
         "cli.access.encrypted_image_access:view": "Share encrypted batches with viewers.",
         "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
     },

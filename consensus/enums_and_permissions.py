@@ -76,10 +76,12 @@ class RoleAction(IntEnum):
     REVOKE = 2
     QUORUM = 3
     """Change how many administrators must agree. Available since protocol version 2."""
+    REINSTATE = 4
+    """Undo withdrawals of images, batches and stages. Available since protocol version 3."""
 
     @property
     def label(self) -> str:
-        """The action's name in messages: ``grant``, ``revoke`` or ``quorum``."""
+        """The action's name in messages, e.g. ``grant``."""
         return self.name.lower()
 
 

@@ -23,7 +23,7 @@ from .base.hashing import sha256
 from .base.signing import LedgerKey, Purpose, verify_signature
 from .enums_and_permissions import Role
 from .proof_of_work import bits_to_target
-from .upgrade import FIRST_VERSION, SECOND_VERSION, has_v2_rules
+from .upgrade import FIRST_VERSION, SECOND_VERSION, THIRD_VERSION, has_v2_rules
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -34,7 +34,7 @@ PROTOCOL_DRAFT = 2
 The code is 2 because the second draft of the protocol specification defined version 1.
 """
 
-DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3})
+DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3, THIRD_VERSION: 4})
 """Maps each protocol version that a network can start with to its code in the encoded genesis.
 
 The code is the number of the specification draft that defined the version. The network id depends on it.
@@ -127,7 +127,7 @@ class Params:
 
 
 ADDED_PARAMS = frozenset({"max_author_day_bytes"})
-"""Parameters that can be set only in a network that starts with protocol version 2."""
+"""Parameters that can be set only in a network that starts with protocol version 2 or later."""
 
 
 _WIDTHS: Mapping[str, int] = MappingProxyType(
@@ -245,7 +245,7 @@ class Genesis:
     def draft(self) -> int:
         """The code with which the encoded genesis names the protocol version that the network starts with.
 
-        The code is 2 for version 1, and 3 for version 2: the number of the specification draft that defined
+        The code is one more than the version. It is the number of the specification draft that defined
         each.
         """
         return DRAFTS[self.version]

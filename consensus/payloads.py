@@ -32,9 +32,12 @@ from .base.encoding import (
 from .base.errors import DecodeError
 from .enums_and_permissions import Kind, Role, RoleAction, StageType
 from .image_records import RECORD_BYTES, Records
+from .reinstatement import MAX_TARGETS, TARGET_BYTES
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
+
+    from .reinstatement import Target
 
 MAX_PAYLOAD_BYTES = 16 * 2**20
 """Upper limit on a payload when decoding. A network's own ``max_statement_bytes`` is usually far lower."""
@@ -71,7 +74,7 @@ def _fields(data: bytes, name: str, size: int) -> list[Value]:
 
 
 def _fields_with_addition(data: bytes, name: str, size: int) -> tuple[list[Value], list[Value]]:
-    """Decode a payload of `size` fields, to which protocol version 2 may add one more.
+    """Decode a payload of `size` fields, to which a later protocol version may add one more.
 
     Return the first `size` fields, and a list with the added field, which is empty if there is none. `name`
     is used in errors.
@@ -189,16 +192,16 @@ def _detail(item: Value) -> tuple[str, str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProposal:
-    """An administrator's proposal to grant or revoke a key's role, or to change how many must approve.
+    """An administrator's proposal to grant or revoke a key's role, to change the quorum, or to undo withdrawals.
 
     It takes effect once enough administrators have approved it. Its author counts as the first of them.
     """
 
     action: RoleAction
     role: Role
-    """The role to grant or revoke. A proposal that only changes the number of approvals needed has ``admin`` here."""
+    """The role to grant or revoke. A proposal with another action has ``admin`` here."""
     subject: bytes
-    """Public key that gains or loses the role. All zeros if the proposal changes the number of approvals needed."""
+    """Public key that gains or loses the role. All zeros with another action."""
     encryption_key: bytes | None
     """The X25519 public key for which the decryption keys of private images will be encrypted.
 
@@ -212,9 +215,29 @@ class RoleProposal:
     note: str
     quorum: int | None = None
     """The new number of administrators who must agree. Required in a quorum change, and None otherwise."""
+    targets: bytes | None = None
+    """What to reinstate, as joined `Target` encodings. Required in a reinstatement, and None otherwise."""
+
+    @classmethod
+    def reinstating(cls, targets: Iterable[Target], note: str = "") -> Self:
+        """Return the proposal to undo the withdrawals of `targets`."""
+        return cls(
+            action=RoleAction.REINSTATE,
+            role=Role.ADMIN,
+            subject=bytes(HASH_BYTES),
+            encryption_key=None,
+            suspect_since=None,
+            note=note,
+            targets=b"".join(target.encode() for target in targets),
+        )
+
+    @property
+    def changes_role(self) -> bool:
+        """Whether this is a grant or a revocation."""
+        return self.action in {RoleAction.GRANT, RoleAction.REVOKE}
 
     def encode(self) -> bytes:
-        quorum = [] if self.quorum is None else [self.quorum]
+        added = [field for field in (self.quorum, self.targets) if field is not None]
         return pack(
             [
                 self.action,
@@ -223,14 +246,15 @@ class RoleProposal:
                 self.encryption_key,
                 self.suspect_since,
                 self.note,
-                *quorum,
+                *added,
             ]
         )
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        fields, quorum = _fields_with_addition(data, "role-proposal", 6)
+        fields, added = _fields_with_addition(data, "role-proposal", 6)
         action, role, subject, encryption_key, suspect_since, note = fields
+        reinstates = action == RoleAction.REINSTATE
         proposal = cls(
             action=_enum(RoleAction, action, "action"),
             role=_enum(Role, role, "role"),
@@ -238,16 +262,17 @@ class RoleProposal:
             encryption_key=None if encryption_key is None else _hash(encryption_key, "encryption key"),
             suspect_since=None if suspect_since is None else as_uint(suspect_since, "suspect since", U64),
             note=as_text(note, "note", max_bytes=MAX_NOTE_BYTES),
-            quorum=as_uint(quorum[0], "quorum", U8) if quorum else None,
+            quorum=as_uint(added[0], "quorum", U8) if added and not reinstates else None,
+            targets=_targets(added[0] if added else None) if reinstates else None,
         )
         if (proposal.action is RoleAction.QUORUM) != (proposal.quorum is not None):
             raise DecodeError("quorum", expected="one with its action alone", got=proposal.action.label)
-        if proposal.quorum is not None and (proposal.role, proposal.subject) != (
+        if not proposal.changes_role and (proposal.role, proposal.subject) != (
             Role.ADMIN,
             bytes(HASH_BYTES),
         ):
             raise DecodeError(
-                "quorum",
+                proposal.action.label,
                 expected="role admin, and zeros for a key",
                 got=f"{proposal.role.label}, {proposal.subject.hex()}",
             )
@@ -261,6 +286,13 @@ class RoleProposal:
         if proposal.suspect_since is not None and proposal.action is not RoleAction.REVOKE:
             raise DecodeError("suspect since", expected="none with a grant", got=str(proposal.suspect_since))
         return proposal
+
+
+def _targets(value: Value) -> bytes:
+    packed = as_bytes(value, "targets", max_size=MAX_TARGETS * TARGET_BYTES)
+    if not packed or len(packed) % TARGET_BYTES:
+        raise DecodeError("targets", expected=f"one or more of {TARGET_BYTES} bytes", got=f"{len(packed)} bytes")
+    return packed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -466,6 +498,8 @@ def decode_payload(kind: Kind, data: bytes) -> AnyPayload:
 
 def first_version(payload: AnyPayload) -> int:
     """Return the lowest protocol version that allows this payload."""
+    if isinstance(payload, RoleProposal) and payload.action is RoleAction.REINSTATE:
+        return 3
     is_second = (isinstance(payload, ViewGrant) and payload.until_height is not None) or (
         isinstance(payload, RoleProposal) and payload.quorum is not None
     )

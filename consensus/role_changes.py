@@ -1,9 +1,10 @@
 """The part of the state transition that changes roles: proposals, approvals and key rotations.
 
-This module applies these statements and decides whether a quorum of administrators has agreed. Changes take
-effect in the next block. :mod:`.state_transition` checks beforehand that the author may sign the statement.
+This module applies these statements and decides whether a quorum of administrators has agreed. Roles change
+from the next block on. A proposal can also reinstate what was withdrawn, which takes effect at once.
+:mod:`.state_transition` checks beforehand that the author may sign the statement.
 
-Source: ``docs/protocol.md``, sections "State transition" and "Version 2".
+Source: ``docs/protocol.md``, sections "State transition", "Version 2" and "Version 3".
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 from .base.ed25519 import has_prime_order
 from .base.errors import RuleViolation
-from .enums_and_permissions import SEALING_ROLE, Role, RoleAction
+from .enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
 from .payloads import KeyRotate, RoleApproval, RoleProposal
-from .state import MAX_INTERVALS, FixedView, ProposalEntry, State, StateView
-from .upgrade import blocks_of_days, has_v2_rules
+from .reinstatement import ImageWithdrawals, Target, split_targets
+from .state import MAX_INTERVALS, OPEN_END, FixedView, ProposalEntry, StageEntry, State, StateView
+from .upgrade import blocks_of_days, has_v2_rules, has_v3_rules
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -30,6 +32,18 @@ REVOCATION_DAYS: Final = 7
 
 Without this wait, the key's owner could escape the revocation by switching keys.
 """
+
+
+def is_superseded(state: StateView, entry: ProposalEntry, payload: RoleProposal) -> bool:
+    """Return whether a key's role was decided on after this open proposal for it. Version 3 then voids the proposal."""
+    if not payload.changes_role:
+        return False
+    decisions = state.decisions(payload.role, payload.subject)
+    if entry.decisions is not None:
+        return decisions != entry.decisions
+    # The proposal is older than version 3. Decisions of that time were not counted, but show in the intervals.
+    intervals = state.role(payload.role, payload.subject).intervals
+    return decisions > 0 or any(entry.height < bound < OPEN_END for interval in intervals for bound in interval)
 
 
 class RoleChanges:
@@ -56,11 +70,31 @@ class RoleChanges:
         """The protocol version of this block, according to the upgrades scheduled up to the previous block."""
         return self.parent.schedule().version_at(self.height)
 
+    def _entry(self, statement: bytes, what: str) -> StageEntry:
+        entry = self.state.stage(statement)
+        if entry is None:
+            raise RuleViolation(
+                "unknown-reference", expected=f"{what} that is on this chain", got=statement.hex()
+            )
+        return entry
+
+    def _batch_entry(self, statement: bytes) -> StageEntry:
+        entry = self._entry(statement, "an image batch")
+        if entry.kind is not Kind.IMAGE_BATCH:
+            raise RuleViolation(
+                "unknown-reference", expected="an image batch", got=f"{entry.kind.label} {statement.hex()}"
+            )
+        return entry
+
     def role_proposal(self, statement: Statement, payload: RoleProposal) -> None:
-        """Record a proposal to change a role or the quorum. It counts as approved by the administrator who signed it."""
+        """Record a proposal. It counts as approved by the administrator who signed it."""
+        for target in split_targets(payload.targets or b""):
+            self._target_entry(target)
         entry = ProposalEntry(
             payload=statement.payload, height=self.height, approvals=(statement.author,), effective_height=0
         )
+        if payload.changes_role and has_v3_rules(self.version):
+            entry = replace(entry, decisions=self.state.decisions(payload.role, payload.subject))
         self._settle(statement.id, entry, payload)
 
     def role_approval(self, statement: Statement, payload: RoleApproval) -> None:
@@ -71,6 +105,13 @@ class RoleChanges:
             raise RuleViolation(
                 "unknown-proposal", expected=f"an open proposal {payload.proposal.hex()}", got=got
             )
+        proposed = RoleProposal.decode(entry.payload)
+        if has_v3_rules(self.version) and is_superseded(self.state, entry, proposed):
+            raise RuleViolation(
+                "unknown-proposal",
+                expected=f"an open proposal {payload.proposal.hex()}",
+                got="one that a later decision on the key's role has voided",
+            )
         if statement.author in entry.approvals:
             raise RuleViolation(
                 "duplicate-approval", expected="one approval of each administrator", got="a second one"
@@ -79,15 +120,48 @@ class RoleChanges:
         administrators = set(self.parent.administrators())
         approvals = tuple(key for key in entry.approvals if key in administrators)
         entry = replace(entry, approvals=(*approvals, statement.author))
-        self._settle(payload.proposal, entry, RoleProposal.decode(entry.payload))
+        self._settle(payload.proposal, entry, proposed)
 
     def _settle(self, proposal: bytes, entry: ProposalEntry, payload: RoleProposal) -> None:
         if self._has_quorum(entry.approvals):
-            self._change_role(payload)
+            self._carry_out(payload, entry.height)
             entry = replace(entry, effective_height=self.height)
         self.state.put_proposal(proposal, entry)
         if payload.action is RoleAction.REVOKE and has_v2_rules(self.version):
             self.state.put_revocation(payload.subject, self.height)
+
+    def _carry_out(self, payload: RoleProposal, proposed_height: int) -> None:
+        if payload.targets is not None:
+            for target in split_targets(payload.targets):
+                self._reinstate(target, proposed_height)
+        elif payload.quorum is not None:
+            self._change_quorum(payload.quorum)
+        else:
+            self._change_role(payload)
+            if has_v3_rules(self.version):
+                self.state.count_decision(payload.role, payload.subject)
+
+    def _target_entry(self, target: Target) -> StageEntry:
+        if target.record is None:
+            return self._entry(target.statement, "a statement to reinstate")
+        return self._batch_entry(target.statement)
+
+    def _reinstate(self, target: Target, proposed_height: int) -> None:
+        """Undo a target's withdrawals, if the proposal still applies to it.
+
+        Otherwise the target is skipped and not refused, so that one new withdrawal cannot block a whole
+        proposal. An image's count may be 0, because protocol version 1 did not count its withdrawals.
+        """
+        if target.record is None:
+            entry = self._target_entry(target)
+            if entry.retracted_height and entry.heights.allow_reinstating(proposed_height):
+                heights = replace(entry.heights, reinstated=self.height)
+                self.state.put_stage(target.statement, replace(entry, retracted_height=0, heights=heights))
+            return
+        heights = self.state.image_withdrawals(target.statement, target.record).heights
+        if heights.allow_reinstating(proposed_height):
+            cleared = ImageWithdrawals(count=0, heights=replace(heights, reinstated=self.height))
+            self.state.put_image_withdrawals(target.statement, target.record, cleared)
 
     def _has_quorum(self, keys: Iterable[bytes]) -> bool:
         """Return whether ``keys`` include enough administrators to decide, as of the end of the previous block."""
@@ -115,9 +189,6 @@ class RoleChanges:
         self.state.put_quorum(quorum)
 
     def _change_role(self, payload: RoleProposal) -> None:
-        if payload.quorum is not None:
-            self._change_quorum(payload.quorum)
-            return
         following = self.height + 1
         if payload.action is RoleAction.GRANT:
             self._check_new_key(payload.subject)
@@ -146,7 +217,10 @@ class RoleChanges:
                     expected=f"at least {quorum} administrators to remain",
                     got=f"{left}",
                 )
-        self.state.close_role(payload.role, payload.subject, following, payload.suspect_since)
+        suspect_since = payload.suspect_since
+        if suspect_since is None and has_v3_rules(self.version):
+            suspect_since = self.state.role(payload.role, payload.subject).suspect_since
+        self.state.close_role(payload.role, payload.subject, following, suspect_since)
 
     def key_rotate(self, statement: Statement, payload: KeyRotate) -> None:
         """Transfer all current roles of the statement's author to its new key, from the next block on."""

@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING
 
 from . import pixel_hash_index
 from .base import history_tree, merkle, sparse_merkle
-from .base.encoding import U8, U64, as_array, as_bytes, as_list, as_uint, pack, unpack
+from .base.encoding import U8, U64, Value, as_array, as_bytes, as_list, as_uint, pack, unpack
 from .base.errors import DecodeError
 from .base.hashing import sha256
 from .base.kv import Bucket, Overlay
 from .enums_and_permissions import Kind, Role
 from .quota import AuthorDay
+from .reinstatement import NO_HEIGHTS, ImageWithdrawals, WithdrawalHeights
 from .upgrade import Schedule
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
 EMPTY_INDEX_ROOT = pixel_hash_index.EMPTY_ROOT
 """Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
 
-_ROLE, _ADMINS, _PROPOSAL, _REVOCATION = b"r", b"a", b"p", b"s"
+_ROLE, _ADMINS, _PROPOSAL, _REVOCATION, _DECISIONS = b"r", b"a", b"p", b"s", b"d"
 _ENDORSEMENT, _CHECKPOINT, _PARAMS, _UPGRADE, _SCHEDULE = b"e", b"c", b"n", b"u", b"v"
 _HISTORY_SIZE = b"size"
 _SEQUENCE_BYTES = 8
@@ -121,6 +122,14 @@ _role_entry = lru_cache(maxsize=256)(RoleEntry.decode)
 """Decodes the record of when a key had a role. It is cached, because every block reads the same few records."""
 
 
+def _entry_fields(data: bytes, name: str, size: int) -> list[Value]:
+    """Decode an entry of `size` fields and the one that protocol version 3 may add, which is None if absent."""
+    value = unpack(data, max_bytes=MAX_ENTRY_BYTES)
+    if isinstance(value, list) and len(value) == size + 1 and value[-1] not in (None, b""):
+        return value
+    return [*as_array(value, name, size), None]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProposalEntry:
     """An administrator's proposal to grant or revoke a key's role, with its approvals, as the chain state stores it."""
@@ -131,16 +140,17 @@ class ProposalEntry:
     """Keys of the administrators who approved, in order, starting with the proposer."""
     effective_height: int
     """Height of the block in which enough administrators had approved the proposal, or 0 if too few have so far."""
+    decisions: int | None = None
+    """Number of decisions on the key's role before this proposal. Only grants and revocations of version 3 have it."""
 
     def encode(self) -> bytes:
-        return pack([self.payload, self.height, self.approvals, self.effective_height])
+        added = [] if self.decisions is None else [self.decisions]
+        return pack([self.payload, self.height, self.approvals, self.effective_height, *added])
 
     @classmethod
     def decode(cls, data: bytes) -> ProposalEntry:
         """Decode a stored proposal to grant or revoke a role. Raises DecodeError if it is malformed."""
-        payload, height, approvals, effective = as_array(
-            unpack(data, max_bytes=MAX_ENTRY_BYTES), "proposal entry", 4
-        )
+        payload, height, approvals, effective, decisions = _entry_fields(data, "proposal entry", 4)
         return cls(
             payload=as_bytes(payload, "payload"),
             height=as_uint(height, "height", U64),
@@ -149,6 +159,7 @@ class ProposalEntry:
                 for item in as_list(approvals, "approvals", max_items=64)
             ),
             effective_height=as_uint(effective, "effective height", U64),
+            decisions=None if decisions is None else as_uint(decisions, "decisions", U64),
         )
 
 
@@ -162,15 +173,17 @@ class StageEntry:
     height: int
     author: bytes
     retracted_height: int = 0
-    """Height of the block that withdrew the whole stage or batch, or 0 if it has not been withdrawn."""
+    """Height of the block that withdrew the whole stage or batch, or 0 if it is not withdrawn."""
+    heights: WithdrawalHeights = NO_HEIGHTS
 
     def encode(self) -> bytes:
-        return pack([self.kind, self.stage_type, self.height, self.author, self.retracted_height])
+        added = [] if self.heights == NO_HEIGHTS else [self.heights.encode()]
+        return pack([self.kind, self.stage_type, self.height, self.author, self.retracted_height, *added])
 
     @classmethod
     def decode(cls, data: bytes) -> StageEntry:
         """Decode the entry for an image batch or a step such as training. Raises DecodeError if it is malformed."""
-        parts = as_array(unpack(data, max_bytes=MAX_ENTRY_BYTES), "stage entry", 5)
+        parts = _entry_fields(data, "stage entry", 5)
         kind = as_uint(parts[0], "kind", U8)
         if kind not in Kind.__members__.values():
             raise DecodeError("kind", expected=f"1 to {max(Kind)}", got=str(kind))
@@ -180,6 +193,7 @@ class StageEntry:
             height=as_uint(parts[2], "height", U64),
             author=as_bytes(parts[3], "author", size=HASH_BYTES),
             retracted_height=as_uint(parts[4], "retracted height", U64),
+            heights=NO_HEIGHTS if parts[5] is None else WithdrawalHeights.decode(as_bytes(parts[5], "heights")),
         )
 
 
@@ -207,7 +221,7 @@ def endorsement_key(height: int, block_hash: bytes) -> bytes:
 
 
 def withdrawn_key(batch: bytes, record: int) -> bytes:
-    """Return the key under which the chain state counts (as a u32) the authors who withdrew image `record` of `batch`."""
+    """Return the key under which the chain state stores the `ImageWithdrawals` of image `record` of `batch`."""
     return _WITHDRAWN + batch + record.to_bytes(4, "big")
 
 
@@ -261,6 +275,10 @@ class StateView:
         value = self._reader.get(Bucket.ROLES, _REVOCATION + key)
         return 0 if value is None else int.from_bytes(value, "big")
 
+    def decisions(self, role: Role, key: bytes) -> int:
+        """Return how many grants and revocations of a key's role have taken effect since protocol version 3."""
+        return int.from_bytes(self._reader.get(Bucket.ROLES, _DECISIONS + bytes([role]) + key) or b"", "big")
+
     def next_sequence(self, author: bytes) -> int:
         """Return the sequence number that the author's next statement must carry."""
         value = self._reader.get(Bucket.SEQUENCES, author)
@@ -275,6 +293,15 @@ class StateView:
         """Look up an image batch, or a step in making images (such as training), by statement id; None if unknown."""
         value = self._reader.get(Bucket.STAGES, statement)
         return None if value is None else StageEntry.decode(value)
+
+    def image_withdrawals(self, batch: bytes, record: int) -> ImageWithdrawals:
+        """Return what the state records about the withdrawals of one image, apart from those of its whole batch."""
+        return ImageWithdrawals.decode(self._reader.get(Bucket.STAGES, withdrawn_key(batch, record)))
+
+    def reinstated_height(self, statement: bytes, record: int | None = None) -> int:
+        """Return the height at which a stage, a batch or its image `record` was last reinstated, or 0 if never."""
+        entry = self.stage(statement) if record is None else self.image_withdrawals(statement, record)
+        return 0 if entry is None else entry.heights.reinstated
 
     def checkpoint(self) -> tuple[int, bytes] | None:
         """Return (height, block hash) of the highest block that the administrators made final, or None if none is."""
@@ -390,6 +417,11 @@ class State(StateView):
         """Record that an administrator asked in block ``height`` to revoke a role of ``key``."""
         self._put(Bucket.ROLES, _REVOCATION + key, height.to_bytes(8, "big"))
 
+    def count_decision(self, role: Role, key: bytes) -> None:
+        """Record one more decision on a key's role, which voids the open proposals for it."""
+        count = self.decisions(role, key) + 1
+        self._put(Bucket.ROLES, _DECISIONS + bytes([role]) + key, count.to_bytes(8, "big"))
+
     def put_sequence(self, author: bytes, following: int, day: AuthorDay | None = None) -> None:
         """Store the author's next sequence number (`following`) and, if given, its use of the daily quota (`day`)."""
         counted = b"" if day is None else day.encode()
@@ -398,8 +430,19 @@ class State(StateView):
     def put_stage(self, statement: bytes, entry: StageEntry) -> None:
         self._put(Bucket.STAGES, statement, entry.encode())
 
+    def put_image_withdrawals(self, batch: bytes, record: int, entry: ImageWithdrawals) -> None:
+        self._put(Bucket.STAGES, withdrawn_key(batch, record), entry.encode())
+
+    def count_withdrawal(self, batch: bytes, record: int, author: bytes, height: int) -> None:
+        """Count `author` among the keys that withdrew an image, unless it was counted since the last reinstatement."""
+        entry, key = self.image_withdrawals(batch, record), withdrawn_key(batch, record) + author
+        counted_at = self._reader.get(Bucket.STAGES, key)
+        if counted_at is None or int.from_bytes(counted_at, "big") < entry.heights.reinstated:
+            self.put_image_withdrawals(batch, record, replace(entry, count=entry.count + 1))
+            self._put(Bucket.STAGES, key, height.to_bytes(8, "big"))
+
     def count_author(self, key: bytes, author: bytes, height: int) -> None:
-        """Add one to an image's count of authors who withdrew it, or of authors who claim to have reproduced it.
+        """Add one to an image's count of authors who claim to have reproduced it.
 
         `key` is where the chain state stores the count. Nothing changes if `author` was already counted.
         """

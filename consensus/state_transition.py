@@ -39,9 +39,9 @@ from .pixel_hash_index import NoRuns, RunSource, RunStack, sorted_hashes
 from .quota import count_statement
 from .retarget import fixed_bits
 from .role_changes import RoleChanges
-from .state import OPEN_END, RoleEntry, StageEntry, State, attested_key, withdrawn_key
+from .state import OPEN_END, RoleEntry, StageEntry, State, attested_key
 from .statement import ABSENT, Statement
-from .upgrade import FIRST_VERSION, Schedule, blocks_of_days, has_v2_rules
+from .upgrade import FIRST_VERSION, Schedule, blocks_of_days, has_v2_rules, has_v3_rules
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -192,22 +192,6 @@ class Transition(RoleChanges):
         root = self.root()
         return self.state.overlay.delta(), root
 
-    def _entry(self, statement: bytes, what: str) -> StageEntry:
-        entry = self.state.stage(statement)
-        if entry is None:
-            raise RuleViolation(
-                "unknown-reference", expected=f"{what} that is on this chain", got=statement.hex()
-            )
-        return entry
-
-    def _batch_entry(self, statement: bytes) -> StageEntry:
-        entry = self._entry(statement, "an image batch")
-        if entry.kind is not Kind.IMAGE_BATCH:
-            raise RuleViolation(
-                "unknown-reference", expected="an image batch", got=f"{entry.kind.label} {statement.hex()}"
-            )
-        return entry
-
     def image_batch(self, statement: Statement, _payload: ImageBatch) -> None:
         """Register a batch of images.
 
@@ -278,11 +262,21 @@ class Transition(RoleChanges):
             )
         if payload.record is not None:
             self._batch_entry(payload.target)
-            if has_v2_rules(self.version):
-                key = withdrawn_key(payload.target, payload.record)
-                self.state.count_author(key, statement.author, self.height)
-        elif not entry.retracted_height:
-            self.state.put_stage(payload.target, replace(entry, retracted_height=self.height))
+            self._withdraw_image(payload.target, payload.record, statement.author)
+            return
+        withdrawn = replace(entry, retracted_height=entry.retracted_height or self.height)
+        if has_v3_rules(self.version):
+            withdrawn = replace(withdrawn, heights=replace(entry.heights, latest=self.height))
+        if withdrawn != entry:
+            self.state.put_stage(payload.target, withdrawn)
+
+    def _withdraw_image(self, batch: bytes, record: int, author: bytes) -> None:
+        if has_v2_rules(self.version):
+            self.state.count_withdrawal(batch, record, author, self.height)
+        if has_v3_rules(self.version):
+            entry = self.state.image_withdrawals(batch, record)
+            heights = replace(entry.heights, latest=self.height)
+            self.state.put_image_withdrawals(batch, record, replace(entry, heights=heights))
 
     def attestation(self, _statement: Statement, payload: Attestation) -> None:
         """Apply an auditor's claim that it reproduced a registered image.

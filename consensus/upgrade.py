@@ -1,7 +1,7 @@
 """Protocol versions: those that this software supports, and the upgrade schedule in the chain state.
 
 A node stops at the first block of a version that it does not support. The rules that differ between versions
-are in the modules that check them, behind :func:`has_v2_rules`.
+are in the modules that check them, behind :func:`has_v2_rules` and :func:`has_v3_rules`.
 
 There is one schedule at a time. Each decision replaces the one before and voids older requests, so that a
 late approval cannot bring back an upgrade that was cancelled.
@@ -24,8 +24,9 @@ FIRST_VERSION: Final = HEADER_VERSION
 """The protocol version that a network starts with unless its genesis names a later one."""
 
 SECOND_VERSION: Final = 2
+THIRD_VERSION: Final = 3
 
-SUPPORTED_VERSIONS: Final = frozenset({FIRST_VERSION, SECOND_VERSION})
+SUPPORTED_VERSIONS: Final = frozenset({FIRST_VERSION, SECOND_VERSION, THIRD_VERSION})
 """Protocol versions whose rules this software implements."""
 
 _DAY_MS: Final = 86_400_000
@@ -41,6 +42,11 @@ def has_v2_rules(version: int) -> bool:
     connected.
     """
     return version >= SECOND_VERSION
+
+
+def has_v3_rules(version: int) -> bool:
+    """Return whether a block of protocol ``version`` must follow the rules that were introduced in version 3."""
+    return version >= THIRD_VERSION
 
 
 def blocks_of_days(days: int, spacing_ms: int) -> int:

@@ -151,20 +151,25 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 @data_dir_option
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Print the newest checkpoint, and whose votes are missing for the next one."""
+    """Print the newest checkpoint, how far proof files verify elsewhere, and whose votes are missing."""
+    from ...node.client.administering.proof_reach import check_proof_reach
     from ...node.client.base.api_tokens import ask_node
 
     checkpoints = ask_node(api, data_dir, lambda client: client.checkpoints())
+    reach = ask_node(api, data_dir, lambda client: check_proof_reach(client, checkpoints))
     current, rows = checkpoints.in_force, checkpoints.lacking()
     content = {
         "height": None if current is None else current.height,
         "hash": None if current is None else current.hash.hex(),
+        "proof_height": None if reach is None else reach.height,
         "lacking": [
             {"height": block.height, "hash": block.hash.hex(), "administrators": [key.hex() for key in keys]}
             for block, keys in rows
         ],
     }
     lines = [] if current is None else facts((("height", current.height), ("hash", current.hash.hex())))
+    if reach is not None:
+        lines += facts([("proofs", reach.text), *([("to do", reach.advice)] if reach.advice else [])])
     if rows:
         table = [_row(checkpoints, block, keys) for block, keys in rows]
         lines += ["", *columns(("BLOCK", "VOTES", "MISSING"), table)]

@@ -20,6 +20,7 @@ from ..common.options import (
 from ..common.output import columns, emit, facts, say
 from ..common.submit_statement import Signing, statement_options
 from ..errors import RefusedError, UsageError
+from .decisions import warn
 
 if TYPE_CHECKING:
     from ...node.keys.keystore import KeyInfo, Keystore
@@ -250,8 +251,11 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
 
 @key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
 @click.argument("new_key", metavar="NEW")
+@click.option(
+    "--force", is_flag=True, help="Rotate an administrator's key even if new proof files then stop verifying elsewhere."
+)
 @statement_options
-def rotate(*, new_key: str, signing: Signing) -> None:
+def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     """Transfer all roles of --key to NEW, one of your keys that has no role yet.
 
     The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
@@ -261,9 +265,11 @@ def rotate(*, new_key: str, signing: Signing) -> None:
     from ...consensus.base.signing import Purpose
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import KeyRotate
+    from ...node.client.administering.role_checks import check_rotation
 
     old, new = signing.author(), signing.open_key(new_key)
     consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)
+    warn(signing.ask(lambda client: check_rotation(client, old.key.public, force=force)))
     signing.submit(
         "rotation", Kind.KEY_ROTATE, KeyRotate(new_key=new.public, consent=consent), author=old.key
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,11 +23,12 @@ from ..common.options import (
 from ..common.output import columns, emit
 from ..common.submit_statement import Signing, statement_options
 from ..common.trusted_network import trusted_network
-from ..errors import UsageError
+from ..errors import ExitCode, UsageError
 from ..help_pages import USUAL, SectionedCommand
+from .decisions import checked, submit_all, warn
+from .stolen_key import describe_reinstatement, revoke_stolen, trace
 
 if TYPE_CHECKING:
-    from ...consensus.payloads import RoleProposal
     from ...node.client.base.low_level_client import NodeApi
     from ...node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
     from ...node.settings.data_dir import DataDir
@@ -46,6 +48,10 @@ def role() -> None:
     A change takes effect once a quorum of administrators has approved it. A proposal counts as its author's
     approval.
     """
+
+
+role.add_command(revoke_stolen)
+role.add_command(trace)
 
 
 @role.command(
@@ -97,6 +103,7 @@ def propose(
     """
     from ...consensus.enums_and_permissions import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal
+    from ...node.client.administering.role_checks import check_proposal
 
     if grant == revoke:
         raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
@@ -120,7 +127,9 @@ def propose(
         encryption_key=None if encryption_key is None else read_hash("--encryption-key", encryption_key),
         note=note,
     )
-    signing.submit("proposal", Kind.ROLE_PROPOSAL, _checked(payload))
+    payload, author = checked(payload), signing.open_key()
+    warn(signing.ask(partial(check_proposal, payload=payload)))
+    signing.submit("proposal", Kind.ROLE_PROPOSAL, payload, author=author)
 
 
 @role.command(epilog=examples("facechain role quorum 3 --key alice --wait 1"))
@@ -146,20 +155,27 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
         note=note,
         quorum=number,
     )
-    signing.submit("proposal", Kind.ROLE_PROPOSAL, _checked(payload))
+    signing.submit("proposal", Kind.ROLE_PROPOSAL, checked(payload))
 
 
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
 @click.argument("proposal_id")
+@click.argument("more", nargs=-1)
 @statement_options
-def approve(*, proposal_id: str, signing: Signing) -> None:
-    """Approve a proposal; `facechain role list` shows the ids."""
+def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = ()) -> int:
+    """Approve one or more proposals; `facechain role list` shows the ids."""
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import RoleApproval
+    from ...node.client.administering import role_checks
 
-    proposal = read_hash("PROPOSAL_ID", proposal_id)
-    check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
-    signing.submit("approval", Kind.ROLE_APPROVAL, RoleApproval(proposal=proposal))
+    proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
+    for proposal in proposals:
+        check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
+        warn(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
+    if more:
+        return submit_all(signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals])
+    signing.submit("approval", Kind.ROLE_APPROVAL, RoleApproval(proposal=proposals[0]))
+    return ExitCode.OK
 
 
 @role.command("list", epilog=examples("facechain role list", "facechain role list --at 1200 --json"))
@@ -177,7 +193,7 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
         return await client.roles(at), await client.proposals()
 
     roles, proposals = ask_node(api, data_dir, ask)
-    waiting = [item for item in proposals.entries if item.effective_height is None]
+    waiting = [item for item in proposals.entries if item.is_open]
     held = [entry for entry in roles.entries if entry.held]
     lines = [f"height {roles.height}"]
     lines += columns(("ROLE", "KEY", "NAME", "HEIGHTS", ""), [_role_row(entry) for entry in held])
@@ -247,19 +263,6 @@ def prove(
     emit({**answer.json(), "file": str(out)}, as_json=as_json, lines=[*answer.lines(), f"wrote {out}"])
 
 
-def _checked(payload: RoleProposal) -> RoleProposal:
-    """Check a role proposal before it is signed, and return it. Raises UsageError if its fields are inconsistent.
-
-    The check encodes and decodes the proposal, because the decoder enforces the protocol's rules.
-    """
-    from ...consensus.base.errors import DecodeError
-
-    try:
-        return type(payload).decode(payload.encode())
-    except DecodeError as error:
-        raise UsageError(error.what, expected=error.expected, got=error.got) from error
-
-
 def _role_row(entry: RoleHolding) -> tuple[str, str, str, str, str]:
     spans = ", ".join(
         f"{start} on" if until is None else f"{start} to {until - 1}" for start, until in entry.intervals
@@ -282,4 +285,7 @@ def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, st
 def _proposed_change(item: Proposal) -> str:
     if item.quorum is not None:
         return f"a quorum of {item.quorum}"
-    return f"{item.action} {item.role} {item.subject.hex()}"
+    if item.target_count is not None:
+        return describe_reinstatement(item.target_count)
+    suspect = "" if item.suspect_since is None else f", disputed from {item.suspect_since}"
+    return f"{item.action} {item.role} {item.subject.hex()}{suspect}"

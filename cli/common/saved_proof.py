@@ -32,6 +32,6 @@ def write_proof(
     say(f"wrote {path}, {len(proof.content)} bytes{shows}")
     if proof.awaits_checkpoint:
         say(
-            "No checkpoint covers this registration yet, so other machines need headers to verify the file. Save it again after "
+            "No checkpoint covers this result yet, so other machines need headers to verify the file. Save it again after "
             "the administrators have run 'facechain checkpoint witness' or 'facechain checkpoint create'."
         )

@@ -112,4 +112,20 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0])
+        yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
     yield from examine_peers(status["peers"], peers["named"], bans["bans"])
+
+
+async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:
+    from ...node.client.administering.proof_reach import check_proof_reach
+    from ...node.maintenance.doctor_checks import good, warning
+    from ...node.maintenance.doctor_quorum_checks import examine_protocol
+
+    upgrades, reach = await client.upgrades(), await check_proof_reach(client, await client.checkpoints())
+    protocol = examine_protocol(upgrades.block_version, upgrades.scheduled)
+    if reach is None:
+        return [protocol]
+    return [
+        warning("proofs", reach.text, reach.advice) if reach.advice else good("proofs", reach.text),
+        protocol,
+    ]

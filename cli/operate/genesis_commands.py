@@ -70,7 +70,7 @@ network.add_command(upgrade)
     },
     epilog=examples(
         "facechain network init --name trial --admin alice --producer alice --preset test --out genesis.json",
-        "facechain network init --name faces --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
+        "facechain network init --name faces --protocol 3 --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
         "    --producer miner --reserve-producer reserve --out genesis.json",
     ),
 )
@@ -125,8 +125,8 @@ network.add_command(upgrade)
 )
 @click.option(
     "--protocol",
-    type=click.IntRange(min=1, max=2),
-    help="Initial protocol version. Release 0.1.0 supports only version 1.  [default: 2]",
+    type=click.IntRange(min=1, max=3),
+    help="Initial protocol version. Choose 3, unless nodes or auditors still have release 0.5.0 or an earlier one.  [default: 2]",
 )
 @click.option(
     "--time-ms",
@@ -166,7 +166,7 @@ def init(
     """
     from ...consensus.base.errors import DecodeError
     from ...node.settings.genesis_file import draft_genesis
-    from ...node.settings.network_presets import DEFAULT_VERSION
+    from ...node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
 
     _check_options(producers, out, dry_run=dry_run)
     version = protocol or DEFAULT_VERSION
@@ -189,6 +189,11 @@ def init(
     else:
         _report(_sign_and_write(document, out, admins, data_dir, passphrase_file), as_json=as_json)
     _warn_of_quorum(document.genesis)
+    if version < RECOMMENDED_VERSION:
+        say(
+            f"note: --protocol {RECOMMENDED_VERSION} is recommended, because under version {version} nobody can undo "
+            "the withdrawals of a stolen key"
+        )
 
 
 def _sign_and_write(

@@ -28,7 +28,7 @@ def upgrade() -> None:
 
 
 @upgrade.command(
-    epilog=examples("facechain network upgrade propose --version 2 --height 120000 --key alice --wait 1")
+    epilog=examples("facechain network upgrade propose --version 3 --height 120000 --key alice --wait 1")
 )
 @click.option("--version", type=VERSIONS, required=True, help="The new protocol version.")
 @click.option("--height", type=HEIGHTS, required=True, help="Height of the first block with that version.")

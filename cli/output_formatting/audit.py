@@ -550,5 +550,7 @@ def _attested(story: Provenance) -> str:
     by = ["its own author, which proves nothing"] if story.attested_by_own_author else []
     by = [author.hex() for author in story.attestations] + by
     more = (story.attested_keys or 0) - len(by)
-    by += [f"{more} more"] if more > 0 else []
+    if more > 0 and not by:
+        return f"no attestation counts ({more} by disputed keys, or not shown)"
+    by += [f"not counting {more} more (disputed, or not shown)"] if more > 0 else []
     return f"attested by {', '.join(by)}" if by else NONE_SHOWN if story.attested_keys is None else NONE

@@ -28,7 +28,7 @@ from .evidence_verification import Subject
 from .extract_provenance import Provenance
 from .judgement import JudgedClaim, TrustAnchors, judge_claim
 from .proof_file_format import Evidence
-from .revocation import Cause, Reason
+from .revocation import Reason, reasons_of
 
 MAGIC: Final = b"FCBATCH\x00"
 VERSION: Final = 1
@@ -222,12 +222,14 @@ def _verify_part(part: PartEvidence, own: TrustAnchors) -> BatchPart:
     provenance = replace(
         claim.story,
         record_retractions=(),
+        record_reinstated_height=0,
         erasure_requests=(),
         attestations=(),
         attested_by_own_author=False,
         attested_keys=None,
     )
-    reasons = tuple(reason for reason in claim.reasons if reason.cause is not Cause.IMAGE_WITHDRAWN)
+    of_image = set(reasons_of(claim.story)) - set(reasons_of(provenance))
+    reasons = tuple(reason for reason in claim.reasons if reason not in of_image)
     result = Result.UNVOUCHED if claim.voucher is None else result_of(reasons)
     return BatchPart(
         claim=replace(claim, result=result, reasons=reasons, story=provenance),

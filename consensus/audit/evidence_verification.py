@@ -32,6 +32,7 @@ from ..state_transition import genesis_block
 from ..statement import ABSENT, BatchHeader
 from ..upgrade import has_v2_rules
 from .checkpoint_chain import SeenLink
+from .counting_statements import check_related_entries, counting_statements, later_signers
 from .light_client import LightClient
 from .proof_file_format import BlockProof, Evidence
 from .proof_part_checks import (
@@ -374,6 +375,7 @@ class _EvidenceChecks:
         if named - known:
             missing = min(named - known).hex()
             raise ProofError("provenance", expected=f"stage {missing}", got="nothing")
+        check_related_entries(self.evidence)
         self._check_counts()
         self._check_later()
         return Status.PASSED, f"related statements: {len(known)}"
@@ -382,7 +384,7 @@ class _EvidenceChecks:
         """Check that the evidence does not leave out withdrawals of the image.
 
         Since protocol version 2, the chain state counts the keys that have withdrawn each image. The evidence
-        must show that many withdrawals, up to `WITHDRAWALS_SHOWN_MAX`.
+        must show that many withdrawals, up to `WITHDRAWALS_SHOWN_MAX`. Undone withdrawals do not count.
         """
         counts, version = self.evidence.counts, self.evidence.anchor.header.version
         is_counted = has_v2_rules(version)
@@ -400,9 +402,9 @@ class _EvidenceChecks:
             self.evidence.sub_roots,
         )
         shown = {
-            proof.statement.author
-            for proof in self.evidence.statements
-            if isinstance(payload := proof.statement.decode_payload(), Retract)
+            statement.author
+            for statement in counting_statements(self.evidence)
+            if isinstance(payload := statement.decode_payload(), Retract)
             and (payload.target, payload.record) == (batch, index)
         }
         withdrawn = check_count(roots, withdrawn_key(batch, index), counts.withdrawn)
@@ -437,7 +439,7 @@ class _EvidenceChecks:
                     got="another",
                 )
             check_signed(statement, self.genesis.network_id)
-            if statement.author not in {authors[payload.target], *administrators}:
+            if statement.author not in later_signers(self.evidence, authors[payload.target], administrators):
                 raise ProofError(
                     "later statement",
                     expected="one by an administrator or the author",

@@ -6,7 +6,7 @@ accepted, whose checks cover the facts reported here.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -15,10 +15,11 @@ from ..enums_and_permissions import Kind, StageType
 from ..image_records import Record
 from ..params import Genesis, read_known_genesis
 from ..payloads import Attestation, Retract, RoleApproval, RoleProposal, Stage
-from ..state import RoleEntry, StageEntry
+from ..state import StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
 from ..withhold_or_erase_requests import Erasure, Publication
+from .counting_statements import counting_statements, disputed_since, reinstated_heights, role_entries_in
 from .declared_image_kind import claimed_as, has_covered_faces, has_replaced_faces, is_composite
 from .key_names import name_in
 from .proof_file_format import Evidence
@@ -40,6 +41,8 @@ class StageFact:
     stage: Stage
     retractions: tuple[tuple[bytes, str], ...]
     """Who withdrew this step in making the image, and why: one (public key, reason) pair per withdrawal."""
+    reinstated_height: int = 0
+    """Height at which administrators last undid the withdrawals of this step, or 0 if they never did."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +95,10 @@ class Provenance:
     Such a claim is not independent, so it proves no more than the registration does.
     """
     attested_keys: int | None = None
-    """Number of keys, the author's included, that claim to have reproduced the image. None under protocol version 1."""
+    """Number of keys, the author's and disputed ones included, that claim to have reproduced the image.
+
+    None under protocol version 1.
+    """
     batch_retractions: tuple[tuple[bytes, str], ...] = ()
     """Who withdrew the image's whole batch, and why: one (public key, reason) pair per withdrawal."""
     author_name: str | None = None
@@ -104,6 +110,13 @@ class Provenance:
 
     Some of them may have had no right to ask. The function `erased_by` picks out the valid request.
     """
+    record_reinstated_height: int = 0
+    """Height at which administrators last undid the withdrawals of this one image, or 0 if they never did.
+
+    The other fields list only withdrawals that still count.
+    """
+    batch_reinstated_height: int = 0
+    """Height at which administrators last undid the withdrawals of the whole batch, or 0 if they never did."""
 
     def stage(self, reference: bytes) -> StageFact | None:
         """Return the provenance stage with the statement id `reference`, or None if the image has no such stage."""
@@ -179,11 +192,13 @@ def read_provenance(evidence: Evidence) -> Provenance:
         raise DecodeError("statement block", expected=f"below {len(evidence.blocks)}", got=last)
     entry = None if evidence.batch_entry.value is None else StageEntry.decode(evidence.batch_entry.value)
     attesting = tuple(dict.fromkeys(_attestations(evidence)))
-    related = (*_related_statements(evidence), *evidence.later)
+    related = (*counting_statements(evidence), *evidence.later)
     batch_retractions = retractions_of(related, statement.id)
     retracted = 0 if entry is None else entry.retracted_height
     if batch_retractions and not retracted:
         retracted = evidence.anchor.height + 1
+    reinstated = reinstated_heights(evidence)
+    named = (header.batch.model, header.batch.clustering, header.batch.filter)
     return Provenance(
         network_name=genesis.name,
         network_id=genesis.network_id,
@@ -204,24 +219,26 @@ def read_provenance(evidence: Evidence) -> Provenance:
         confirmations=evidence.anchor.height - block.height + 1,
         checkpoint_height=_checkpoint_height(evidence),
         stages=stage_facts(
-            related, (header.batch.model, header.batch.clustering, header.batch.filter), header.batch.model
+            related, named, header.batch.model, lambda stage: reinstated.get((stage, None), 0)
         ),
         retracted_height=retracted,
         record_retractions=retractions_of(related, statement.id, evidence.record.index),
-        disputed_since=_disputed_since(evidence),
+        disputed_since=disputed_since(role_entries_in(evidence.author_roles), block.height),
         attestations=tuple(author for author in attesting if author != header.author),
         attested_by_own_author=header.author in attesting,
         batch_retractions=batch_retractions,
         author_name=_author_name(evidence, min(genesis.params.quorum, _quorum_after(evidence, genesis))),
         attested_keys=_attested_keys(evidence),
         erasure_requests=_erasure_requests(evidence),
+        record_reinstated_height=reinstated.get((statement.id, evidence.record.index), 0),
+        batch_reinstated_height=reinstated.get((statement.id, None), 0),
     )
 
 
 def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
     batch = evidence.batch.statement.id
     about = {Erasure(batch=batch), Erasure(batch=batch, record=evidence.record.index)}
-    found = (item for item in _related_statements(evidence) if item.kind is Kind.CANCEL)
+    found = (item for item in counting_statements(evidence) if item.kind is Kind.CANCEL)
     return tuple(item.author for item in found if Erasure.read(item.decode_payload()) in about)
 
 
@@ -254,8 +271,7 @@ def _author_name(evidence: Evidence, quorum: int) -> str | None:
 
     The name comes from the newest proposal that granted the author a role with at least ``quorum`` approvals.
     """
-    entries = (RoleEntry.decode(proof.value) for proof in evidence.author_roles if proof.value is not None)
-    opened = {start for entry in entries for start, _ in entry.intervals}
+    opened = {start for entry in role_entries_in(evidence.author_roles) for start, _ in entry.intervals}
     placed = [(evidence.blocks[proof.block].sealed.height, proof.statement) for proof in evidence.statements]
     found: list[tuple[int, str]] = []
     for height, statement in placed:
@@ -289,18 +305,16 @@ def _checkpoint_height(evidence: Evidence) -> int | None:
     return None if value is None else read_checkpoint(value)[0]
 
 
-def _related_statements(evidence: Evidence) -> Iterator[Statement]:
-    return (proof.statement for proof in evidence.statements)
 
 
 def stage_facts(
-    statements: Sequence[Statement], named: Iterable[bytes], model: bytes
+    statements: Sequence[Statement], named: Iterable[bytes], model: bytes, reinstated_height: Callable[[bytes], int] = lambda _: 0
 ) -> tuple[StageFact, ...]:
     """Pick from ``statements`` the steps (stages) that led to a batch of images, such as training or filtering.
 
     ``named`` has the ids of the stages that the batch refers to. Those are returned, with all stages that
     they used as direct or indirect inputs. So are the evaluations and privacy reports about the training
-    stage with the id ``model``. Each is returned once.
+    stage with the id ``model``. Each is returned once. ``reinstated_height`` looks that height up by id.
 
     Other stages are ignored, since a node could put any stage of the chain into a proof.
     """
@@ -317,7 +331,7 @@ def stage_facts(
         ancestry |= found
         waiting += found
     return tuple(
-        StageFact(id=identity, author=author, stage=stage, retractions=retractions_of(statements, identity))
+        StageFact(id=identity, author=author, stage=stage, retractions=retractions_of(statements, identity), reinstated_height=reinstated_height(identity))
         for identity, (author, stage) in related.items()
         if identity in ancestry or (stage.stage_type in MEASUREMENTS and model in stage.inputs)
     )
@@ -343,22 +357,9 @@ def retractions_of(
 def _attestations(evidence: Evidence) -> Iterator[bytes]:
     record = Record.decode(evidence.record.record)
     about = (evidence.batch.statement.id, evidence.record.index, record.pixel_hash)
-    for statement in _related_statements(evidence):
+    for statement in counting_statements(evidence):
         payload = statement.decode_payload()
         if isinstance(payload, Attestation) and about == (payload.batch, payload.record, payload.pixel_hash):
             yield statement.author
 
 
-def _disputed_since(evidence: Evidence) -> int | None:
-    entries = (RoleEntry.decode(proof.value) for proof in evidence.author_roles if proof.value is not None)
-    return disputed_since(entries, evidence.blocks[0].sealed.height)
-
-
-def disputed_since(roles: Iterable[RoleEntry], height: int) -> int | None:
-    """Return the block height from which a key counts as compromised, if that affects block ``height``.
-
-    `roles` are the chain state's entries for the key's roles, in which administrators record a compromise.
-    Return None if the key is not compromised, or only from a later block.
-    """
-    earliest = min((role.suspect_since for role in roles if role.suspect_since is not None), default=None)
-    return earliest if earliest is not None and earliest <= height else None

@@ -23,6 +23,7 @@ from ..base.encoding import U32, U64, Value, as_array, as_bytes, as_list, as_uin
 from ..base.errors import DecodeError
 from ..base.hashing import HASH_BYTES
 from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
+from ..enums_and_permissions import Role
 from ..image_records import RECORD_BYTES
 from ..params import MAX_GENESIS_BYTES, MEDIAN_TIME_SPAN
 from ..statement import MAX_HEADER_BYTES, SIGNATURE_BYTES, Statement
@@ -30,8 +31,11 @@ from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots
 
 MAGIC: Final = b"FCPROOF\x00"
+VERSION_WITH_ENTRIES: Final = 4
+"""Format version of proof files under protocol version 3. It adds `RelatedEntries`."""
+
 VERSION: Final = 3
-"""Newest version of the proof file format (big-endian u16).
+"""Format version (big-endian u16) of proof files under protocol version 2.
 
 It adds proofs of how many keys withdrew the image, and how many claim to have reproduced it.
 """
@@ -77,7 +81,12 @@ MAX_EVIDENCE_BYTES: Final = 8 * 2**20
 """Size limit of a proof file. The largest valid proof fits within it."""
 
 _PREFIX_BYTES: Final = len(MAGIC) + 2
-_FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION: 17}
+_FIELDS: Final = {
+    VERSION_WITHOUT_LINKS: 14,
+    VERSION_WITHOUT_COUNTS: 16,
+    VERSION: 17,
+    VERSION_WITH_ENTRIES: 18,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -232,6 +241,36 @@ class Counts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RelatedEntries:
+    """Proofs of the state entries that decide which of a proof file's related statements still count.
+
+    The keys of the entries follow from those statements (see :mod:`.counting_statements`).
+    """
+
+    stages: tuple[EntryProof, ...]
+    """The entry of each of the image's stages, by ascending id. It shows withdrawals and reinstatements."""
+    attesters: tuple[tuple[EntryProof, ...], ...]
+    """All four role entries of each attesting key, by ascending key. They show whether the key is disputed."""
+
+    def values(self) -> list[object]:
+        """Return the fields as a list, in the order in which a proof file encodes them."""
+        attesters = [[entry.values() for entry in roles] for roles in self.attesters]
+        return [[entry.values() for entry in self.stages], attesters]
+
+    @classmethod
+    def of(cls, value: Value) -> RelatedEntries:
+        """Build the proofs from their decoded MessagePack array. Raises DecodeError if it is malformed."""
+        stages, attesters = as_array(value, "related entries", 2)
+        return cls(
+            stages=tuple(map(EntryProof.of, as_list(stages, "stage entries", max_items=2 * MAX_STATEMENTS))),
+            attesters=tuple(
+                tuple(map(EntryProof.of, as_array(roles, "attester's roles", len(Role))))
+                for roles in as_list(attesters, "attesters", max_items=MAX_STATEMENTS)
+            ),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
     """The contents of a proof file: the evidence that one image is registered.
 
@@ -286,6 +325,8 @@ class Evidence:
 
     None on a chain that runs protocol version 1, which does not keep these numbers.
     """
+    entries: RelatedEntries | None = None
+    """Proofs of the status of the image's stages and attesting keys. None before protocol version 3."""
 
     def encode(self) -> bytes:
         """Return the proof file: magic, version, canonical MessagePack."""
@@ -322,6 +363,9 @@ class Evidence:
         if self.links or self.later or self.counts is not None:
             version = VERSION_WITHOUT_COUNTS if self.counts is None else VERSION
             after += [[link.encode() for link in self.links], [item.encode() for item in self.later]]
+        if self.entries is not None:
+            version = VERSION_WITH_ENTRIES
+            after.append(self.entries.values())
         size = _FIELDS[version]
         head = pack([None] * size)[:-size]  # keep only the array prefix: each None is one byte
         prefix = MAGIC + version.to_bytes(2, "big") + head
@@ -359,11 +403,12 @@ class Evidence:
                 for item in as_list(fields[12], "statements", max_items=MAX_STATEMENTS)
             ),
             checkpoint=CheckpointProof.of(fields[13]),
-            links=_read_links(fields[14], least=int(size == _FIELDS[VERSION_WITHOUT_COUNTS]))
+            links=read_links(fields[14], least=int(size == _FIELDS[VERSION_WITHOUT_COUNTS]))
             if size > _FIELDS[VERSION_WITHOUT_LINKS]
             else (),
             later=_read_later(fields[15]) if size > _FIELDS[VERSION_WITHOUT_LINKS] else (),
-            counts=Counts.of(fields[16]) if size == _FIELDS[VERSION] else None,
+            counts=Counts.of(fields[-1]) if size >= _FIELDS[VERSION] else None,
+            entries=RelatedEntries.of(fields[16]) if size == _FIELDS[VERSION_WITH_ENTRIES] else None,
         )
 
 
@@ -381,7 +426,8 @@ def read_version(data: bytes) -> int:
     return version
 
 
-def _read_links(value: Value, *, least: int) -> tuple[CheckpointLink, ...]:
+def read_links(value: Value, *, least: int) -> tuple[CheckpointLink, ...]:
+    """Decode a list of at least `least` links. Raises DecodeError if it is malformed."""
     items = as_list(value, "links", max_items=MAX_LINKS, min_items=least)
     return tuple(CheckpointLink.decode(as_bytes(item, "link", max_size=MAX_LINK_BYTES)) for item in items)
 

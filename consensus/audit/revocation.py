@@ -56,6 +56,8 @@ class Cause(StrEnum):
     """The image carries the watermark of a registered image that it does not match."""
     OTHER_REGISTRATION = "other-registration"
     """The same image was registered more than once, and a registration is withdrawn or has a compromised key."""
+    REINSTATED = "reinstated"
+    """Administrators undid a withdrawal. This is a note with the severity GOOD, and not a problem."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,19 +135,21 @@ class RevocationFacts:
     retracted_height: int = 0
     stages: tuple[StageFact, ...] = ()
     disputed_since: int | None = None
+    record_reinstated_height: int = 0
+    batch_reinstated_height: int = 0
 
 
 def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
     """List the withdrawals and key compromises that affect an image's registration.
 
     The facts come from the argument `told`. Withdrawals are listed first: of the image, of its batch, and of
-    steps in making it. A compromised key of the author comes last.
+    steps in making it. A compromised key of the author follows, and then the reinstatements.
     """
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
     )
     whole = _statement_withdrawals(told, Cause.BATCH_WITHDRAWN, "its batch")
-    return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told))
+    return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told), *_reinstatements(told, "its batch"))
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
@@ -157,7 +161,8 @@ def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:
         cause = _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, ""))[0]
-    return (*_statement_withdrawals(told, cause, "it"), *_stage_reasons(told.stages), *_disputed(told))
+    own = _statement_withdrawals(told, cause, "it")
+    return (*own, *_stage_reasons(told.stages), *_disputed(told), *_reinstatements(told, "it"))
 
 
 def _statement_withdrawals(told: RevocationSource, cause: Cause, what: str) -> Iterator[Reason]:
@@ -170,11 +175,29 @@ def _statement_withdrawals(told: RevocationSource, cause: Cause, what: str) -> I
 
 def _stage_reasons(stages: Iterable[StageFact]) -> Iterator[Reason]:
     for fact in stages:
-        other = (Cause.STAGE_WITHDRAWN, f"its {fact.stage.stage_type.label} stage")
-        cause, what = _STAGES.get(fact.stage.stage_type, other)
+        cause, what = _cause_and_name(fact.stage.stage_type)
         severity = Severity.CAUTION if cause is Cause.STAGE_WITHDRAWN else Severity.BAD
         for by in fact.retractions:
             yield _withdrawn(cause, what, *by, fact.author, severity=severity)
+
+
+def _cause_and_name(stage_type: StageType) -> tuple[Cause, str]:
+    return _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, f"its {stage_type.label} stage"))
+
+
+def _reinstatements(source: RevocationSource, whole: str) -> Iterator[Reason]:
+    """Yield a note on each target that was reinstated and not withdrawn again. `whole` names the batch or stage."""
+    # A source that was written for an earlier release lacks the two heights.
+    targets = [
+        ("the image", getattr(source, "record_reinstated_height", 0), bool(source.record_retractions)),
+        (whole, getattr(source, "batch_reinstated_height", 0), bool(source.retracted_height)),
+    ]
+    for fact in source.stages:
+        targets.append((_cause_and_name(fact.stage.stage_type)[1], fact.reinstated_height, bool(fact.retractions)))
+    for what, height, is_withdrawn in targets:
+        if height and not is_withdrawn:
+            text = f"administrators reinstated {what} at height {height}, after a withdrawal"
+            yield Reason(cause=Cause.REINSTATED, severity=Severity.GOOD, text=text)
 
 
 def _disputed(told: RevocationSource) -> Iterator[Reason]:

@@ -19,6 +19,7 @@ from ..base.kv import Bucket, StateReader
 from ..base.sparse_merkle import MAX_PROOF_BYTES, SparseProof
 from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
 from ..enums_and_permissions import Role
+from ..reinstatement import COUNT_BYTES
 from ..state import (
     MAX_ENTRY_BYTES,
     SUB_ROOTS,
@@ -115,7 +116,7 @@ def check_count(roots: tuple[bytes, ...], key: bytes, proof: EntryProof) -> int:
     counter's key in the state. `roots` are the Merkle roots of the state's six parts. Raises ProofError if
     the proof is invalid.
     """
-    return int.from_bytes(check_entry(roots, Bucket.STAGES, key, proof) or b"", "big")
+    return int.from_bytes((check_entry(roots, Bucket.STAGES, key, proof) or b"")[:COUNT_BYTES], "big")
 
 
 def check_role_entry(roots: tuple[bytes, ...], role: Role, key: bytes, proof: EntryProof) -> RoleEntry:

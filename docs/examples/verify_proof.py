@@ -17,12 +17,12 @@ from pathlib import Path
 from nacl.exceptions import CryptoError
 from nacl.signing import VerifyKey
 
-IMAGE_BATCH, STAGE, RETRACT, CHECKPOINT = 1, 2, 7, 9  # kinds of statements
+IMAGE_BATCH, STAGE, RETRACT, ATTESTATION, CHECKPOINT = 1, 2, 7, 8, 9  # kinds of statements
 PRODUCER, SUBMITTER, DATASET, TRAINING = 2, 3, 1, 2  # roles, and types of stages
 PARTS = ("parameters", "roles", "sequences", "stages", "history", "index")  # of a state
 PARAMETERS, ROLES, _, STAGES, HISTORY, _ = range(6)
 ABSENT, MAGIC, BODY_TAG = bytes(32), b"FCPROOF\x00\x00", b"\x11facechain/body/v1"
-HEADER, VERSION_2 = ">IQ32s32s32sQI32sQ", struct.pack(">IIIQ", 0, 2, 2, 0)
+HEADER = ">IQ32s32s32sQI32sQ"
 HELD_FROM_BLOCK_1 = bytes.fromhex("93919201cfffffffffffffffffc0c0")
 ERRORS = (CryptoError, LookupError, RecursionError, TypeError, ValueError, struct.error)
 LONG = {0xC4: (bytes, 1, 0), 0xC5: (bytes, 2, 1 << 8), 0xC6: (bytes, 4, 1 << 16), 0xCC: (int, 1, 1 << 7)}
@@ -64,10 +64,10 @@ def read(stream):
     return part if kind is bytes else part.decode()
 
 
-def unpack(data, count):
-    """Return the list of `count` fields that fills the bytes."""
+def unpack(data, *counts):
+    """Return the list that fills the bytes. Its length is one of `counts`."""
     value = read(stream := BytesIO(data))
-    need(isinstance(value, list) and len(value) == count and not stream.read())
+    need(isinstance(value, list) and len(value) in counts and not stream.read())
     return value
 
 
@@ -167,7 +167,8 @@ def read_genesis(data):
     bits = compact(16 ** (64 - params[4])) if params[0] == 2 else params[3]  # fixed, or the limit
     roles = [b"r" + bytes([role]) + key for role, key in grants] + [b"r\x01" + key for key in administrators]
     held = {sha(b"a"): b"".join(administrators), **dict.fromkeys(map(sha, roles), HELD_FROM_BLOCK_1)}
-    said = {sha(b"n"): network} | ({sha(b"v"): VERSION_2} if draft == 3 else {})
+    schedule = struct.pack(">IIIQ", 0, draft - 1, draft - 1, 0)
+    said = {sha(b"n"): network} | ({sha(b"v"): schedule} if draft > 2 else {})
     root = state_root([sparse(said), sparse(held), ABSENT, ABSENT, sha(), sha()])
     body = sha(BODY_TAG, bytes(16), sha())
     first = struct.pack(HEADER, draft - 1, 0, network, body, root, time, bits, ABSENT, 0)
@@ -177,7 +178,7 @@ def read_genesis(data):
 def check_headers(headers, genesis):
     """Check the time of headers, and the seals of those that have one."""
     for block in headers:
-        need((block.height == 0 or block.time > genesis.time) and (block.version < 3 or not block.seal))
+        need((block.height == 0 or block.time > genesis.time) and (block.version < 4 or not block.seal))
         if block.seal:
             check_signature(block.producer, block.seal, b"seal", genesis.network, block.hash)
 
@@ -204,10 +205,22 @@ def follow(links, genesis):
     return sealed, known
 
 
+def stage_entries(roots, related, lineage, told):
+    """Check the related entries of a file of version 4, and return those of the stages by id."""
+    ids = sorted({*lineage[:12], *(said.id for said in told if said.kind == STAGE)})
+    attesters = sorted({said.author for said in told if said.kind == ATTESTATION})
+    for key, roles in zip(attesters, related[1], strict=True):
+        for role, proven in zip((1, 2, 3, 4), roles, strict=True):
+            entry(roots, ROLES, b"r" + bytes([role]) + key, proven)
+    proofs = zip(ids, related[0], strict=True)
+    return {key: unpack(entry(roots, STAGES, key, proven), 5, 6) for key, proven in proofs}
+
+
 def layers(fields, network, file_hash, pixel_hash, found):
     """Name each check of docs/trust.md, then check it; put the answer into `found`."""
     genesis, sealed, packed, path_0, anchor_role, blocks, ancestors, sealer_role, author_roles = fields[:9]
-    batch, listed, (record, index, record_path), others, (mark, mark_path), links, later, counts = fields[9:]
+    batch, listed, (record, index, record_path), others, (mark, mark_path), links, later = fields[9:16]
+    related, counts = fields[16:]
     anchor, roots, line = header(sealed), split(packed), [header(item) for item in split(ancestors, 160)]
     blocks, paths = [header(item) for item, _ in blocks], [path for _, path in blocks]
     block, image = blocks[0], statement(*batch[1:4])
@@ -228,7 +241,7 @@ def layers(fields, network, file_hash, pixel_hash, found):
     keys = [b"r" + bytes([role]) + image.author for role in (PRODUCER, SUBMITTER)]
     held = [entry(roots, ROLES, key, proven) for key, proven in zip(keys, author_roles, strict=True)]
     need(any(holds(value, block.height) for value in held))
-    kind, _, height, author, retracted = unpack(entry(roots, STAGES, image.id, listed), 5)
+    kind, _, height, author, retracted = unpack(entry(roots, STAGES, image.id, listed), 5, 6)[:5]
     need((kind, height, author) == (IMAGE_BATCH, block.height, image.author))
     yield "body root"
     need(batch[0] == 0 and not check_in_body(batch, image, block))
@@ -258,21 +271,32 @@ def layers(fields, network, file_hash, pixel_hash, found):
         check_in_body(place, said, blocks[place[0]])
     owners = {said.id: said.author for said in (image, *told)}
     need({*image.batch[6:9]} - {ABSENT} <= {*owners} and (anchor.version > 1) == (counts is not None))
-    withdrawn = [(*unpack(said.payload, 3)[:2], said.author) for said in told if said.kind == RETRACT]
-    if counts:  # no withdrawal of the image is left out, but for the fifth and later ones
-        key = image.id + struct.pack(">I", index)
+    need((anchor.version > 2) == (related is not None))
+    stages = {said.id: unpack(said.payload, 5) for said in told if said.kind == STAGE}
+    lineage = [item for item in image.batch[6:9] if item != ABSENT]
+    for item in lineage:
+        lineage += [other for other in dict.fromkeys(stages.get(item, [0, 0, ()])[2]) if other not in lineage]
+    entries = {} if related is None else stage_entries(roots, related, lineage, told)
+    entries[image.id], key = unpack(listed[0], 5, 6), image.id + struct.pack(">I", index)
+    counted = (counts and entry(roots, STAGES, b"w" + key, counts[0])) or b""
+    reinstated = {(item, None): value[5][8:] for item, value in entries.items() if value[5:]}
+    reinstated[image.id, index], withdrawn = counted[12:], []
+    for place, said in zip(others, told, strict=True):
+        target = said.kind == RETRACT and tuple(unpack(said.payload, 3)[:2])
+        if target and blocks[place[0]].height >= int.from_bytes(reinstated.get(target, b""), "big"):
+            withdrawn.append((*target, said.author))
+    for item, value in entries.items():  # neither a stage nor its withdrawal is left out
+        need(value[0] != STAGE or (item in stages and (not value[4] or item in [w[0] for w in withdrawn])))
+    if counts is not None:  # no withdrawal of the image is left out, but for the fifth and later ones
         by = {author for target, part, author in withdrawn if (target, part) == (image.id, index)}
-        need(len(by) >= min(4, int.from_bytes(entry(roots, STAGES, b"w" + key, counts[0]) or b"", "big")))
+        need(len(by) >= min(4, int.from_bytes(counted[:4], "big")))
         entry(roots, STAGES, b"t" + key + record[:32], counts[1])
+    revoked = {image.author} if related and not any(holds(v, anchor.height + 1) for v in held) else set()
     for said in (statement(*unpack(item, 3), network) for item in later):
         target, part, _ = unpack(said.payload, 3)
-        need(said.kind == RETRACT and part in (None, index))
-        need(said.author in {owners[target], *administrators})
+        need(said.kind == RETRACT and part in (None, index) and (links or not related))
+        need(said.author in {owners[target]} - revoked | administrators)
         withdrawn.append((target, part, said.author))
-    stages = {said.id: unpack(said.payload, 5) for said in told if said.kind == STAGE}
-    lineage = [*image.batch[6:9]]
-    for item in lineage:
-        lineage += [other for other in stages.get(item, [0, 0, ()])[2] if other not in lineage]
     grave = [(image.id, index), (image.id, None)]
     grave += [(item, None) for item in lineage if stages.get(item, [0])[0] in (DATASET, TRAINING)]
     suspect = {unpack(value, 3)[2] for value in held if value is not None} - {None}
@@ -285,8 +309,9 @@ def judge(data, network, *, file_hash=None, pixel_hash=None):
     """Return the answer and, of a proof that fails, the layer."""
     layer, found = "form", []
     try:
-        size = {MAGIC + b"\x01": 14, MAGIC + b"\x02": 16, MAGIC + b"\x03": 17}[data[:10]]
+        size = {MAGIC + b"\x01": 14, MAGIC + b"\x02": 16, MAGIC + b"\x03": 17, MAGIC + b"\x04": 18}[data[:10]]
         fields = [*unpack(data[10:], size), *([], [], None)[size - 14 :]]
+        fields[16:16] = [None] * (size < 18)
         need(size != 16 or fields[14])
         for layer in layers(fields, network, file_hash, pixel_hash, found):
             pass

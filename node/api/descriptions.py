@@ -31,7 +31,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "for the hashes of the query transforms, which `facechain.media.pixels.query_transforms.query_hashes` computes.",
     "get_watermark": "`code` is the watermark's 8 bytes in hex.",
     "get_evidence": "The proof leads to the tip, or with `version=2` or higher to the newest checkpoint that covers "
-    "it. From protocol version 2 on, every proof file has version 3, and `version=1` gets 409 `proof-version`.",
+    "it. From protocol version 2 on, proof files have version 3 or 4, and `version=1` gets 409 `proof-version`.",
     "post_evidence": "The body is the hashes, 32 bytes each. The response has one entry per hash: an array of up to "
     "16 proof files, oldest first, or nil if you must ask for that hash separately.",
     "get_role_proof": "The proof is under the tip. `role` is `admin`, `producer`, `submitter` or `viewer`.",
@@ -125,7 +125,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "retracted": "Whether the registration was withdrawn.",
         "attestations": "One for each auditor, other than the batch's author, who reproduced the image.",
         "attested_by_own_author": "Whether the batch's author has attested it too.",
-        "reasons": "Every objection to the claim. `severity` is `caution` or `bad`.",
+        "reasons": "Every objection to the claim. `severity` is `caution` or `bad`, or `good` for a reinstatement.",
     },
     "get_status": {
         "chainwork": "The tip's chainwork in hex.",

@@ -214,6 +214,23 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             next_sequence_with_mempool=NUMBER,
             entries=some(_ROLE),
         ),
+        "get_account_statements": record(
+            statements=some(
+                record(
+                    "withdrawn_by",
+                    id=HEX,
+                    author=HEX,
+                    height=NUMBER,
+                    kind=TEXT,
+                    payload={"type": "object"},
+                    withdrawn_by=some(record(author=HEX, height=NUMBER)),
+                )
+            ),
+            next=maybe(record(since=NUMBER, index=NUMBER)),
+        ),
+        "get_statement_withdrawals": record(
+            withdrawals=some(record(id=HEX, author=HEX, height=NUMBER)), reinstated_height=maybe(NUMBER)
+        ),
         "get_roles": record(
             at_height=NUMBER, quorum=NUMBER, administrators=some(HEX), entries=some(_ROLE), truncated=FLAG
         ),
@@ -233,7 +250,9 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                     quorum=maybe(NUMBER),
                     approvals=some(HEX),
                     approvals_needed=NUMBER,
+                    target_count=maybe(NUMBER),
                     open=FLAG,
+                    void=FLAG,
                     effective_height=maybe(NUMBER),
                 )
             ),
@@ -247,6 +266,13 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             administrators_changed=some(NUMBER),
             blocks=some(record(height=NUMBER, hash=HEX, approvals=some(HEX))),
             chain=some(_BLOCK_NAME),
+            links=record(
+                height=NUMBER,
+                count=NUMBER,
+                administrators=some(HEX),
+                quorum=NUMBER,
+                missing=some(record(height=NUMBER, administrators=some(HEX), needed=NUMBER)),
+            ),
         ),
         "get_upgrade": record(
             block_version=NUMBER,

@@ -60,6 +60,15 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get("/v1/genesis", read.get_genesis, "The genesis, encoded or as JSON", answers=(JSON, OCTETS)),
     _get("/v1/accounts/{key}", read.get_account, "Roles and sequences of a public key"),
     _get(
+        "/v1/accounts/{key}/statements",
+        read.get_account_statements,
+        "What a key has signed, oldest first; repeat with the parameters in `next` until it is null",
+        query=(
+            Query(name="since", about="first block to search", maximum=2**63 - 1),
+            Query(name="index", about="first position in that block", maximum=2**63 - 1),
+        ),
+    ),
+    _get(
         "/v1/roles",
         read.get_roles,
         "Current and former holders of each role",
@@ -98,6 +107,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_header,
         "Header and signature, 224 bytes, of any known block",
         answers=(OCTETS,),
+        errors=(404,),
+    ),
+    _get(
+        "/v1/statements/{id}/withdrawals",
+        read.get_statement_withdrawals,
+        "Up to four withdrawals that count against a batch or stage, and its last reinstatement",
+        query=(Query(name="record", about="ask about this image of the batch instead", maximum=2**32 - 1),),
         errors=(404,),
     ),
     _get(
@@ -223,6 +239,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         "The proof of a key's role at every height, to be checked offline",
         answers=(OCTETS,),
         errors=(404,),
+    ),
+    _get(
+        "/v1/proofs/checkpoints",
+        proofs.get_checkpoint_proofs,
+        "The checkpoint chain from the genesis: an array of a proof file's fields 14 and 3",
+        answers=(OCTETS,),
+        errors=(503,),
     ),
     _get(
         "/v1/proofs/headers",

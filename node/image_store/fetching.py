@@ -19,6 +19,7 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Retract
+from ...consensus.statement import Statement
 from ...media.pixels.frames import check_image
 from ..chain.chain_writer import ChainRunner
 from ..chain.tip_change_types import ChainUpdate
@@ -91,6 +92,8 @@ class ImageFetcher:
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
         """The images that are being fetched on demand: file hash -> future that receives the file or None."""
         self._withdrawn: list[Retract] = []
+        self._decisions: list[Statement] = []
+        """New proposals and approvals. If they reinstate images, those are fetched again."""
         self._disconnected: list[Block] = []
         """The blocks that a reorganisation removed from the chain, and whose cached images have yet to be deleted."""
         runner.moved.subscribe(self._on_update)
@@ -131,6 +134,11 @@ class ImageFetcher:
         for block in blocks_in_memory(update.connected):
             retracts = (item.decode_payload() for item in block.body.statements if item.kind is Kind.RETRACT)
             self._withdrawn += [item for item in retracts if isinstance(item, Retract)]
+            self._decisions += [
+                item
+                for item in block.body.statements
+                if item.kind in {Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL}
+            ]
         self._disconnected += blocks_in_memory(update.disconnected)
         self._wake.set()
 
@@ -232,6 +240,9 @@ class ImageFetcher:
             self._fetch.drop(range(height, height + 1))
             # Check the block again shortly, because some of its files may still be in transit.
             self._agenda.on_searched(height, got=1, left=1, now=time.monotonic())
+        decisions, self._decisions = self._decisions, []
+        if decisions and (heights := await asyncio.to_thread(self._missing.reinstated, decisions)):
+            self._agenda.on_blocks(min(heights), self._runner.chain.tree.tip.height)
         if time.monotonic() >= self._fit_at:
             self._fit_at = time.monotonic() + FIT_SECONDS
             await asyncio.to_thread(self._folders.fetched.fit)

@@ -10,7 +10,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
 from ...consensus.block import Block
-from ...consensus.payloads import Retract
+from ...consensus.payloads import Retract, RoleApproval, RoleProposal
+from ...consensus.reinstatement import split_targets
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ...consensus.withhold_or_erase_requests import FileState, Publication
@@ -207,6 +208,21 @@ class MissingImages:
                     self._drop_withdrawn(self._pruned(chain, place, retract.record))
         for height in heights:
             self.at(height)
+        return heights
+
+    def reinstated(self, decisions: Iterable[Statement]) -> set[int]:
+        """Return the heights of the blocks that registered what these proposals and approvals have reinstated."""
+        heights: set[int] = set()
+        with self._chain.snapshot() as chain:
+            for statement in decisions:
+                payload = statement.decode_payload()
+                proposal = payload.proposal if isinstance(payload, RoleApproval) else statement.id
+                entry = StateView(chain.reader).proposal(proposal)
+                if entry is not None and entry.effective_height:
+                    targets = split_targets(RoleProposal.decode(entry.payload).targets or b"")
+                    heights.update(
+                        place.height for item in targets if (place := chain.place_of(item.statement))
+                    )
         return heights
 
     def _drop_withdrawn(self, digests: Collection[bytes]) -> None:

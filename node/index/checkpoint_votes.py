@@ -7,7 +7,8 @@ state changes) shows whether it changed a vote count.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from itertools import count
 
 from ...consensus.base.hashing import HASH_BYTES
@@ -31,10 +32,26 @@ def voted_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator[E
     rows = chain.reader.scan(
         Table.PARAMETERS, start=start, stop=prefix_stop(start), reverse=newest is not None, limit=newest
     )
-    for key, value in rows:
-        at = len(start) + 8
-        voters = frozenset(value[i : i + HASH_BYTES] for i in range(0, len(value), HASH_BYTES))
-        yield int.from_bytes(key[len(start) : at], "big"), key[at:], voters
+    return (_endorsed(key, value) for key, value in rows)
+
+
+def voted_in(chain: ChainReader, heights: Iterable[int]) -> Iterator[Endorsed]:
+    """Yield the block of each vote that the blocks at `heights` contain, with all the voters that it has by now."""
+    for height in heights:
+        for item in chain.statements_at(height):
+            if item is not None and item.kind is Kind.CHECKPOINT:
+                vote = Checkpoint.decode(item.payload)
+                key = endorsement_key(vote.height, vote.block_hash)
+                yield _endorsed(key, chain.reader.get(Table.PARAMETERS, key) or b"")
+
+
+def _endorsed(key: bytes, value: bytes) -> Endorsed:
+    return int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : -HASH_BYTES], "big"), key[-HASH_BYTES:], _voters(value)
+
+
+@lru_cache(maxsize=256)  # the same few administrators vote for years
+def _voters(value: bytes) -> frozenset[bytes]:
+    return frozenset(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
 
 
 def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[tuple[Statement, ...]]:

@@ -9,12 +9,28 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ..settings.network_presets import RECOMMENDED_VERSION
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a vote that still lacks enough administrators' approvals after this many blocks."""
 
 _IF_LOST: Final = "if a key is lost, a quorum of the others can grant the role to a new key"
+
+
+def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorFinding:
+    """Check that the recommended protocol version is in force, or `scheduled` as (version, height)."""
+    found, newest = f"version {version}", version
+    if scheduled is not None:
+        found, newest = f"{found}, and {scheduled[0]} from block {scheduled[1]} on", scheduled[0]
+    if newest >= RECOMMENDED_VERSION:
+        return good("protocol", found)
+    return warning(
+        "protocol",
+        f"{found}, so nobody can undo the withdrawals of a stolen key",
+        f"version {RECOMMENDED_VERSION} is recommended; once all nodes and auditors support it, administrators run: "
+        f"facechain network upgrade propose --version {RECOMMENDED_VERSION} --height HEIGHT",
+    )
 
 
 def examine_decisions(
@@ -43,6 +59,8 @@ def examine_decisions(
     for item in _still_open(proposals["proposals"]):
         change = f"{item['action']} {item['role']} {item['key'][:16]}"
         what = change if item.get("quorum") is None else f"a quorum of {item['quorum']}"
+        if item["action"] == "reinstate":
+            what = "a reinstatement"
         yield waiting("proposal", what, item, f"facechain role approve {item['id']}")
     final = (checkpoints["checkpoint"] or {"height": -1})["height"]
     if votes := [item for item in checkpoints["blocks"] if item["height"] > final]:
@@ -51,14 +69,18 @@ def examine_decisions(
 
 
 def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """Return the proposals to grant or revoke a role that still wait for approval and are not obsolete.
+    """Return the proposals that still wait for approval and are not obsolete.
 
     A proposal is obsolete if another one for the same key and role has taken effect since it was made.
     """
     settled: dict[tuple[str, str], int] = {}
     for item in proposals:
         question = item["role"], item["key"]
-        settled[question] = max(settled.get(question, 0), item["effective_height"] or 0)
+        if item["action"] != "reinstate":
+            settled[question] = max(settled.get(question, 0), item["effective_height"] or 0)
     return [
-        item for item in proposals if item["open"] and settled[item["role"], item["key"]] < item["height"]
+        item
+        for item in proposals
+        if item["open"]
+        and (item["action"] == "reinstate" or settled[item["role"], item["key"]] < item["height"])
     ]

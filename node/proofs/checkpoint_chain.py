@@ -27,8 +27,7 @@ from ...consensus.audit.checkpoint_chain import (
 from ...consensus.audit.state_proof import EntryProof
 from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import SealedHeader
-from ...consensus.enums_and_permissions import Role
-from ...consensus.params import Genesis
+from ...consensus.params import Genesis, read_known_genesis
 from ...consensus.state import (
     ADMINISTRATORS_KEY,
     RoleEntry,
@@ -37,14 +36,14 @@ from ...consensus.state import (
 )
 from ...consensus.statement import Statement
 from ..index.chain_index import ChainReader, RecordPlace
-from ..index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, votes_above
-from ..index.role_holders import role_entries
+from ..index.checkpoint_votes import Endorsed, votes_above
 from ..store.meta_keys import GENESIS_KEY
 from ..store.schema import Table
 from .checkpoint_proof_file_cache import LinkCache, read_links, write_links
 from .errors import EvidenceUnavailable
 from .evidence_collector import collect_evidence, collect_linked_evidence
 from .past_state import REVOCATION_BUCKETS, ROOT_KEY, OverlaidState, PastState, SavedPastState
+from .vote_history import Terms, VoteHistory
 
 BLOCKS_BACK_MAX: Final = 250_000
 """Maximum number of blocks that are undone to reconstruct the ledger state at the newest checkpoint.
@@ -137,7 +136,7 @@ def plan_links(
     """Choose the fewest checkpoints that lead an auditor from the genesis to the newest one that can be proven.
 
     Each must be signed by a quorum of the administrators in office at the previous one. They are returned in
-    order of height.
+    order of height. There are at most `MAX_LINKS`, so after too many changes they end at an older checkpoint.
 
     `endorsed` lists the blocks that received votes, by ascending height. `quorums` maps the height of each
     change of the quorum to the new value.
@@ -148,14 +147,15 @@ def plan_links(
     """
     ways: CheckpointPaths = {(AdministratorSet.of(genesis), frozenset()): ()}
     highest: tuple[PlannedLink, ...] = ()
-    for height, block_hash, voters in endorsed:
-        keys = frozenset(key for key, entry in administrators.items() if entry.holds_at(height + 1))
-        changed = max((at for at in quorums if at <= height), default=None)
-        after = AdministratorSet(keys=keys, quorum=None if changed is None else quorums[changed])
+    terms = Terms(administrators, quorums)
+    for height, block_hash, voters in terms.useful(endorsed):
+        after = terms.board_after(height)
         counting = [
-            (known, skipped) for known, skipped in ways if len(voters & known.keys) >= known.needed(genesis)
+            (known, skipped)
+            for (known, skipped), way in ways.items()
+            if len(voters & known.keys) >= known.needed(genesis) and len(way) < MAX_LINKS
         ]
-        if height == 0 or not counting or len(keys) > MAX_KEYS:
+        if not counting or len(after.keys) > MAX_KEYS:
             continue
         steps = (
             PlannedLink(
@@ -174,7 +174,7 @@ def plan_links(
             ways = _skipping(ways, after)
         if step is not None:
             _keep_shorter(ways, (after, frozenset()), highest)
-    return highest if len(highest) <= MAX_LINKS else ()
+    return highest
 
 
 def _skipping(ways: CheckpointPaths, board: AdministratorSet) -> CheckpointPaths:
@@ -200,6 +200,21 @@ def _keep_shorter(
         ways[end] = steps
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Plans:
+    """The cached choice of checkpoints to include in proofs."""
+
+    roots: tuple[bytes | None, ...]
+    """The top nodes of the state's trees of votes and of roles. When they change, the choice is made again."""
+    history: VoteHistory
+    choices: list[tuple[PlannedLink, ...]]
+    """One or two sequences of checkpoints, the preferred one first.
+
+    The last is the shortest from the genesis. The one that also suits auditors who start from a later
+    checkpoint is put before it, provided that the two differ and end at the same height.
+    """
+
+
 class LinkProver:
     """Builds proof files that an auditor can verify with only the genesis file. Thread-safe.
 
@@ -211,12 +226,8 @@ class LinkProver:
         """`kept`, if given, is the file in which the proofs of old checkpoints are saved across restarts."""
         self._lock = Lock()
         self._file = kept
-        self._planned: tuple[bytes | None, list[tuple[PlannedLink, ...]]] = (None, [])
-        """The cached choice of checkpoints to include in proofs, as (state hash, candidate sequences).
-
-        The hash covers the part of the ledger state that holds the checkpoint votes. When it changes, the
-        choice is made again.
-        """
+        self._planning = Lock()
+        self._planned: _Plans | None = None
         self._links: LinkCache | None = None
         self._kept: tuple[SealedHeader, SavedPastState] | None = None
         """A cached copy of the ledger state at the newest checkpoint, or None.
@@ -263,7 +274,7 @@ class LinkProver:
         return OverlaidState(chain.reader, kept[1].changed)
 
     def _covering(self, chain: ChainReader, height: int) -> Linked | None:
-        plans = self._plans(chain)
+        plans = self._plans(chain).choices
         while plans[0] and plans[0][-1].height >= height:
             try:
                 state = self._state(chain, plans[0][-1])
@@ -274,25 +285,21 @@ class LinkProver:
                 del plans[0]
         return None
 
-    def _plans(self, chain: ChainReader) -> list[tuple[PlannedLink, ...]]:
-        """Return one or two sequences of checkpoints that a proof could include, the preferred one first.
+    def reach(self, chain: ChainReader) -> tuple[VoteHistory, tuple[PlannedLink, ...]]:
+        """Return the chain's votes, and the fewest checkpoints that lead as far as those allow. No proof is built."""
+        planned = self._plans(chain)
+        return planned.history, planned.choices[-1]
 
-        The shortest sequence from the genesis is always returned. The sequence that also suits auditors who
-        start from a later checkpoint is put before it, provided that the two differ and end at the same
-        height.
-        """
-        root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
-        if self._planned[0] != root or not self._planned[1]:
-            facts = (
-                _genesis(chain),
-                tuple(voted_blocks(chain)),
-                role_entries(chain, Role.ADMIN),
-                changed_quorums(chain),
-            )
-            full, fewest = plan_links(*facts, for_every_auditor=True), plan_links(*facts)
-            is_better = full and fewest and full != fewest and full[-1].height == fewest[-1].height
-            self._planned = root, [full, fewest] if is_better else [fewest]
-        return self._planned[1]
+    def _plans(self, chain: ChainReader) -> _Plans:
+        roots = tuple(chain.reader.get(tree, ROOT_KEY) for tree in (Table.PARAMETERS_TREE, Table.ROLES_TREE))
+        with self._planning:
+            if self._planned is None or self._planned.roots != roots:
+                history = VoteHistory.read(chain, None if self._planned is None else self._planned.history)
+                facts = _genesis(chain), history.endorsed, history.administrators, history.quorums
+                full, fewest = plan_links(*facts, for_every_auditor=True), plan_links(*facts)
+                is_better = full and fewest and full != fewest and full[-1].height == fewest[-1].height
+                self._planned = _Plans(roots=roots, history=history, choices=[full, fewest] if is_better else [fewest])
+            return self._planned
 
     def _state(self, chain: ChainReader, step: PlannedLink) -> PastState:
         """Return the ledger state after the checkpoint `step`, reusing the cached state if it is for that block."""
@@ -337,7 +344,7 @@ class LinkProver:
 
 
 def _genesis(chain: ChainReader) -> Genesis:
-    return Genesis.decode(chain.reader.get(Table.META, GENESIS_KEY) or b"")
+    return read_known_genesis(chain.reader.get(Table.META, GENESIS_KEY) or b"")
 
 
 def _rewind(state: PastState, height: int, blocks_max: int) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ...consensus.audit.checkpoint_chain import CheckpointLink
+from ...consensus.audit.counting_statements import attesting_keys, disputed_since, later_signers, lineage, role_entries_in, stage_ids
 from ...consensus.audit.proof_file_format import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,
@@ -20,6 +21,7 @@ from ...consensus.audit.proof_file_format import (
     Counts,
     Evidence,
     RecordProof,
+    RelatedEntries,
     StatementProof,
 )
 from ...consensus.audit.proof_part_checks import read_checkpoint
@@ -27,7 +29,7 @@ from ...consensus.audit.state_proof import EntryProof
 from ...consensus.base import merkle
 from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import Body, Header, SealedHeader
-from ...consensus.enums_and_permissions import PERMISSIONS, SEALING_ROLE, Kind
+from ...consensus.enums_and_permissions import PERMISSIONS, SEALING_ROLE, Kind, Role
 from ...consensus.image_records import Record
 from ...consensus.params import MEDIAN_TIME_SPAN
 from ...consensus.payloads import ImageBatch, Retract, Stage
@@ -42,7 +44,7 @@ from ...consensus.state import (
     withdrawn_key,
 )
 from ...consensus.statement import ABSENT, Statement
-from ...consensus.upgrade import has_v2_rules
+from ...consensus.upgrade import has_v2_rules, has_v3_rules
 from ..index.chain_index import ChainReader, Place, RecordPlace
 from ..index.errors import RowDamaged
 from ..store.meta_keys import GENESIS_KEY
@@ -76,12 +78,30 @@ def collect_linked_evidence(
     `links` is a series of checkpoints that starts from the genesis. `state` must be the ledger state after
     the last checkpoint's block.
 
+    If the image's status has changed since then in a way that such a proof cannot show, the proof is made as
+    of the tip instead. It then needs headers to verify, but never contradicts an audit.
+
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
     """
     collector = _EvidenceCollector(chain, state, state.block)
-    included = collector.collect(place)
-    return replace(included, links=links, later=collector.later(included, links[-1]))
+    included = replace(collector.collect(place), links=links)
+    later = collector.later(included)
+    if later is None or _is_outdated(included, StateView(chain.reader)):
+        return collect_evidence(chain, place)
+    return replace(included, later=later)
+
+
+def _is_outdated(evidence: Evidence, tip: StateView) -> bool:
+    """Return whether a reinstatement or a change of the author's dispute is newer than the proof's last block."""
+    batch, height = evidence.batch.statement, evidence.blocks[0].sealed.height
+    before = disputed_since(role_entries_in(evidence.author_roles), height)
+    now = disputed_since((tip.role(role, batch.author) for role in PERMISSIONS[batch.kind]), height)
+    reinstated = max(
+        tip.reinstated_height(batch.id, evidence.record.index),
+        *(tip.reinstated_height(reference) for reference in (batch.id, *stage_ids(evidence))),
+    )
+    return (before is None) != (now is None) or reinstated > evidence.anchor.height
 
 
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
@@ -130,7 +150,7 @@ class _EvidenceCollector:
         genesis = self.chain.reader.get(Table.META, GENESIS_KEY)
         if genesis is None:
             raise EvidenceUnavailable("the genesis")
-        return Evidence(
+        evidence = Evidence(
             genesis=genesis,
             anchor=self.anchor,
             sub_roots=sub_roots(self.state),
@@ -156,6 +176,16 @@ class _EvidenceCollector:
             if has_v2_rules(self.anchor.header.version)
             else None,
         )
+        if not has_v3_rules(self.anchor.header.version):
+            return evidence
+        entries = RelatedEntries(
+            stages=tuple(self._entry(Bucket.STAGES, reference) for reference in stage_ids(evidence)),
+            attesters=tuple(
+                tuple(self._entry(Bucket.ROLES, role_key(role, key)) for role in Role)
+                for key in attesting_keys(evidence)
+            ),
+        )
+        return replace(evidence, entries=entries)
 
     def _body(self, height: int) -> Body:
         if height not in self.bodies:
@@ -233,21 +263,22 @@ class _EvidenceCollector:
                 included |= new
         return list(included.values())
 
-    def later(self, included: Evidence, link: CheckpointLink) -> tuple[Statement, ...]:
+    def later(self, included: Evidence) -> tuple[Statement, ...] | None:
         """Return the withdrawals that affect a proof but are newer than the checkpoint on which it is based.
 
-        A withdrawal is included only if it is signed by the withdrawn statement's author, or by an
-        administrator as of that checkpoint. The proof cannot show anyone else's authority.
+        Return None if one of them is by a key whose authority the proof cannot show, such as an administrator
+        who was appointed after that checkpoint.
         """
         authors = {
             proof.statement.id: proof.statement.author for proof in (included.batch, *included.statements)
         }
-        found = []
+        found, administrators = [], included.links[-1].administrators_after
         for statement in self.after:
             payload = statement.decode_payload()
             if isinstance(payload, Retract) and payload.target in authors:
-                allowed = {authors[payload.target], *link.administrators_after}
-                found += [statement] if statement.author in allowed else []
+                if statement.author not in later_signers(included, authors[payload.target], administrators):
+                    return None
+                found.append(statement)
         return tuple(dict.fromkeys(found))[:MAX_LATER]
 
     def _groups(self, batch: Statement, record: Record, index: int) -> Iterator[tuple[PlacedStatement, ...]]:
@@ -260,6 +291,8 @@ class _EvidenceCollector:
         header = batch.header.batch
         named = () if header is None else (header.model, header.clustering, header.filter)
         stages = list(self._find(reference for reference in named if reference != ABSENT))
+        if has_v3_rules(self.anchor.header.version):
+            yield from self._required(batch, index)
         yield from map(self._with_retractions, stages)
         for scope in (index, None):
             yield self.mentions.retractions(batch.id, scope)
@@ -273,6 +306,17 @@ class _EvidenceCollector:
         for attestation in self.mentions.attestations(batch, index, record.pixel_hash):
             yield (attestation,)
         yield from map(self._with_retractions, others)
+
+    def _required(self, batch: Statement, index: int) -> Iterator[tuple[PlacedStatement, ...]]:
+        """Yield what a proof must show since protocol version 3, with only the first withdrawal of each stage."""
+        for mention in self._find(item for item in lineage(batch, self._stage) if self._stage(item)):
+            yield self._with_retractions(mention)[:2]
+        for scope in (index, None):
+            yield self.mentions.retractions(batch.id, scope)
+
+    def _stage(self, reference: bytes) -> Statement | None:
+        ((_, statement),) = self._find(iter([reference]))
+        return statement if statement.kind is Kind.STAGE else None
 
     def _naming(self, author: bytes) -> tuple[PlacedStatement, ...]:
         """Return the statements that gave the key `author` its display name.

@@ -27,6 +27,11 @@ class ProofFiles:
         self._links = links or LinkProver()
         self._batches = batches or BatchCache()
 
+    @property
+    def links(self) -> LinkProver:
+        """The source of the checkpoint chain in these files."""
+        return self._links
+
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
         """Return a file that proves the registration of the image at `place` (block, batch and position).
 

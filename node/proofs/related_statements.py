@@ -12,7 +12,8 @@ A proof file has room for 32 statements besides the batch, and is filled in this
 4. Attestations of the image by others, and then that of the batch's author.
 5. Measurements by others.
 
-A stage is included together with its withdrawals or not at all.
+A stage is included together with its withdrawals or not at all. Withdrawals that administrators have undone,
+and attestations by disputed keys, are left out everywhere.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ from typing import Final
 
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
 from ...consensus.audit.extract_provenance import MEASUREMENTS
-from ...consensus.enums_and_permissions import Kind
+from ...consensus.enums_and_permissions import Kind, Role
+from ...consensus.state import StateView, withdrawn_key
+from ..store.schema import Table, prefix_stop
+from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.payloads import Attestation, Retract, Stage
 from ...consensus.statement import ABSENT, Statement
 from ..index.chain_index import ChainReader, Place, pick_statement
@@ -50,6 +54,8 @@ BLOCKS_OPENED_MAX: Final = 1_024
 It applies to claims of having reproduced an image, and to a model's evaluations and privacy reports.
 """
 
+_RECORD_BYTES: Final = 4
+
 PlacedStatement = tuple[Place, Statement]
 
 
@@ -59,8 +65,19 @@ class RelatedStatements:
     def __init__(self, chain: ChainReader) -> None:
         """`chain` is a snapshot of the chain, and must stay open while this object is used."""
         self._chain = chain
+        self._state = StateView(chain.reader)
         self._height = -1
         self._statements: tuple[Statement | None, ...] = ()
+
+    def counting_withdrawals(self, target: bytes) -> Iterator[tuple[int | None, PlacedStatement]]:
+        """Yield the withdrawals of a statement and of its images that were not undone, oldest first.
+
+        Each comes with the image's index in the batch, or with None if it withdraws the whole statement.
+        """
+        for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
+            record = Retract.decode(statement.payload).record
+            if place.height >= self._state.reinstated_height(target, record):
+                yield record, (place, statement)
 
     def retractions(self, target: bytes, record: int | None = None) -> tuple[PlacedStatement, ...]:
         """Return the withdrawals of the statement with the id `target`, keeping only the oldest from each author.
@@ -68,9 +85,8 @@ class RelatedStatements:
         With `record`, return the withdrawals of the image at that index in the batch `target` instead.
         """
         found: dict[bytes, PlacedStatement] = {}
-        for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
-            payload = statement.decode_payload()
-            if isinstance(payload, Retract) and payload.record == record:
+        for withdrawn, (place, statement) in self.counting_withdrawals(target):
+            if withdrawn == record:
                 found.setdefault(statement.author, (place, statement))
             if len(found) == WITHDRAWALS_SHOWN_MAX:
                 break
@@ -82,12 +98,10 @@ class RelatedStatements:
         They are keyed by the image's index in the batch. The key None means the whole batch.
         """
         found: dict[int | None, dict[bytes, Statement]] = {}
-        for _, statement in self._naming(batch, Kind.RETRACT, blocks_max=None):
-            payload = statement.decode_payload()
-            if isinstance(payload, Retract):
-                of_record = found.setdefault(payload.record, {})
-                if len(of_record) < WITHDRAWALS_SHOWN_MAX:
-                    of_record.setdefault(statement.author, statement)
+        for record, (_, statement) in self.counting_withdrawals(batch):
+            of_record = found.setdefault(record, {})
+            if len(of_record) < WITHDRAWALS_SHOWN_MAX:
+                of_record.setdefault(statement.author, statement)
         return {record: tuple(by_author.values()) for record, by_author in found.items()}
 
     def erasures(self, batch: bytes, record: int) -> tuple[PlacedStatement, ...]:
@@ -109,6 +123,7 @@ class RelatedStatements:
                 not isinstance(payload, Attestation)
                 or payload.record != record
                 or payload.pixel_hash != pixel_hash
+                or self._is_disputed(statement.author, place.height)
             ):
                 continue
             by_author = own if statement.author == batch.author else found
@@ -128,6 +143,10 @@ class RelatedStatements:
                 payload = statement.decode_payload()
                 if isinstance(payload, Retract | Attestation) and payload.record is not None:
                     named.add(payload.record)
+        # The rules also allow reinstating an image that no statement has withdrawn.
+        prefix = withdrawn_key(batch, 0)[:-_RECORD_BYTES]
+        for key, _ in self._chain.reader.scan(Table.STAGES, start=prefix, stop=prefix_stop(prefix)):
+            named.add(int.from_bytes(key[len(prefix) :][:_RECORD_BYTES], "big"))
         return frozenset(named)
 
     def measurements(
@@ -154,6 +173,9 @@ class RelatedStatements:
             shares[share] += 1
             (own if is_own else others).append((place, statement))
         return tuple(own), tuple(others)
+
+    def _is_disputed(self, key: bytes, height: int) -> bool:
+        return disputed_since((self._state.role(role, key) for role in Role), height) is not None
 
     def _naming(self, target: bytes, kind: Kind, *, blocks_max: int | None) -> Iterator[PlacedStatement]:
         opened = 0

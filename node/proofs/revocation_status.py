@@ -19,7 +19,8 @@ from ...consensus.audit.combine_registrations import (
     outcome_of,
     result_of,
 )
-from ...consensus.audit.extract_provenance import StageFact, disputed_since, retractions_of, stage_facts
+from ...consensus.audit.counting_statements import disputed_since
+from ...consensus.audit.extract_provenance import StageFact, retractions_of, stage_facts
 from ...consensus.audit.proof_file_format import MAX_STATEMENTS
 from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
 from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
@@ -102,7 +103,8 @@ class RevocationReader:
         if batch is None:
             return None
         mine = retractions_of(batch.withdrawals.get(place.record, ()), batch.id, place.record)
-        return reasons_of(replace(batch.facts, record_retractions=mine))
+        reinstated = self._state.reinstated_height(batch.id, place.record)
+        return reasons_of(replace(batch.facts, record_retractions=mine, record_reinstated_height=reinstated))
 
     def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
         """Return the reasons why a batch or a production step (such as training) is revoked.
@@ -144,6 +146,7 @@ class RevocationReader:
             retracted_height=entry.retracted_height,
             stages=stages,
             disputed_since=disputed_since(roles, entry.height),
+            batch_reinstated_height=entry.heights.reinstated,
         )
 
     def _retractions(self, statement: bytes) -> tuple[tuple[bytes, str], ...]:
@@ -168,7 +171,7 @@ class RevocationReader:
                 own, others = self._mentions.measurements(model, entry.author)
                 found |= {item.id: item for _, item in (*own, *others)}
             related = [*found.values(), *self._withdrawals_of(found)]
-            self._stage_facts[named, model] = stage_facts(related, named, model)
+            self._stage_facts[named, model] = stage_facts(related, named, model, self._state.reinstated_height)
         return self._stage_facts[named, model]
 
     def _inputs(self, named: Iterable[bytes]) -> dict[bytes, Statement]:

@@ -14,12 +14,15 @@ from ...consensus.base.errors import DecodeError
 from ...consensus.params import Params, Retarget, check_params
 from ...consensus.proof_of_work import bits_to_target
 from ...consensus.retarget import fixed_bits
-from ...consensus.upgrade import SECOND_VERSION, has_v2_rules
+from ...consensus.upgrade import SECOND_VERSION, THIRD_VERSION, has_v2_rules
 
 STANDARD: Final = "standard"
 
 DEFAULT_VERSION: Final = SECOND_VERSION
 """The protocol version with which a new network starts by default."""
+
+RECOMMENDED_VERSION: Final = THIRD_VERSION
+"""The version that commands recommend. It is not the default, because releases up to 0.5.0 cannot join it."""
 
 SHARED_PRODUCERS_MIN: Final = 3
 """From this many block producers on, the standard preset limits each producer's share of the recent blocks."""

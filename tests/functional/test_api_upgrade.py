@@ -13,19 +13,19 @@ async def test_a_scheduled_version_is_shown_by_status_metrics_and_pages() -> Non
         status = await api.get("/v1/status")
         assert (status["block_version"], status["upgrade"]) == (1, None)
         assert "Protocol version" not in await api.page("/")
-        await api.node.put(ADMIN, ProtocolUpgrade(version=3, activation_height=50))
+        await api.node.put(ADMIN, ProtocolUpgrade(version=4, activation_height=50))
         await api.node.seal()
-        scheduled = {"version": 3, "activation_height": 50, "known": False}
+        scheduled = {"version": 4, "activation_height": 50, "known": False}
         assert (await api.get("/v1/status"))["upgrade"] == scheduled
         assert await api.get("/v1/upgrade") == {
             "block_version": 1,
-            "supported": [1, 2],
+            "supported": [1, 2, 3],
             "scheduled": scheduled,
             "quorum": 1,
             "requests": [],
         }
         for path in ("/", "/network", "/block/1"):
-            assert "This node does not know protocol version 3, which begins with block 50" in await api.page(
+            assert "This node does not know protocol version 4, which begins with block 50" in await api.page(
                 path
             )
         metrics = await api.page("/metrics")

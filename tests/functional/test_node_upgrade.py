@@ -30,7 +30,7 @@ def network_of_two(tmp_path: Path) -> NetworkRecord:
 
 def schedule(node: WarmNodeProcess, network: NetworkRecord, height: int) -> None:
     done = run_command(
-        *("network", "upgrade", "propose", "--version", "3", "--height", str(height)),
+        *("network", "upgrade", "propose", "--version", "4", "--height", str(height)),
         *("--key", ADMINISTRATOR, "--data-dir", str(network.wallet.root), "--api", node.api, "--wait", "1"),
     )
     assert done.returncode == 0, done.stderr
@@ -52,12 +52,12 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
         schedule(first, network, height)
         for node in (first, second):
             seen = node.wait_for(lambda status: status.content["upgrade"], seconds=20, what="the schedule")
-            assert seen.content["upgrade"] == {"version": 3, "activation_height": height, "known": False}
+            assert seen.content["upgrade"] == {"version": 4, "activation_height": height, "known": False}
         for node in (first, second):
             assert node.process is not None
             assert node.process.wait(STOP_SECONDS) == ExitCode.OUTDATED
             log = (node.data_dir / "output.log").read_text()
-            assert f"protocol version 3 is scheduled for block {height} but is not supported" in log
+            assert f"protocol version 4 is scheduled for block {height} but is not supported" in log
             assert log.splitlines()[-1].startswith(
                 f"error: upgrade-needed: block {height} needs protocol version"
             )
@@ -81,7 +81,7 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
         half_life_ms=60_000,
         future_limit_ms=7_000,
     )
-    asked = ProtocolUpgrade(version=3, activation_height=5)
+    asked = ProtocolUpgrade(version=4, activation_height=5)
     request = ChainBuilder(genesis).statement(ADMIN, asked)
     knows = {1, 2, 3}
     async with (
@@ -92,7 +92,7 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
         await follower.until(lambda: follower.height >= 8)
         versions = [version_of(follower, height) for height in range(9)]
         assert versions == [1] * 5 + [3] * 4
-        with pytest.raises(UpgradeNeeded, match="block 5 needs protocol version 3"):
+        with pytest.raises(UpgradeNeeded, match="block 5 needs protocol version 4"):
             async with live_node(tmp_path / "c", genesis, peers=[miner]) as late:
                 await late.running
         assert late.height == 4

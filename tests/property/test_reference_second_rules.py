@@ -69,7 +69,7 @@ def test_a_network_that_begins_with_version_2_is_read_alike() -> None:
     pair = Pair.of(genesis)
     pair.mine()
     assert pair.reference.headers[0].version == 2
-    for version, code in ((1, "bad-version"), (3, "unknown-version")):
+    for version, code in ((1, "bad-version"), (4, "unknown-version")):
         assert pair.judge_block(pair.chain.forge(key=P0, version=version), f"version {version}") == code
     nobody = replace(genesis, grants=()).signed_by(A0, A1, A2).encode()
     with pytest.raises(DecodeError, match="at least one producer"):

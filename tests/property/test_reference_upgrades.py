@@ -50,8 +50,8 @@ def test_schedules_get_the_same_verdicts(seed: int) -> None:
 
 def test_both_stop_where_a_version_begins_that_they_do_not_know() -> None:
     pair = Pair.of(quorum_genesis())
-    upgrade = ProtocolUpgrade(version=3, activation_height=3)
+    upgrade = ProtocolUpgrade(version=4, activation_height=3)
     pair.mine(pair.say(A0, upgrade), pair.say(A1, upgrade))
     pair.mine()
-    for version, code in ((1, "bad-version"), (3, "unknown-version")):
+    for version, code in ((1, "bad-version"), (4, "unknown-version")):
         assert pair.judge_block(pair.chain.forge(key=P0, version=version), f"version {version}") == code

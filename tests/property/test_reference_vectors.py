@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.audit.key_names import name_in
 from facechain.consensus.base.errors import RULES
-from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.enums_and_permissions import Kind, Role
+from facechain.gan.model.latents import parse_seed
 from support import reference_encoding as page_encoding
 from support import reference_rules as page
 from support.agreement import (
     asert_pair,
 )
+from support.chain import STRANGER
 from support.reference import Reference, Rejected
+from support.statements import grant
 from support.vectors import load
+from tampering.check_evidence import Check
+
+START_OF_2024_MS = 1_704_067_200_000
 
 # Golden vectors
 
@@ -129,16 +139,43 @@ def test_vectors_of_encoding_and_structures() -> None:
         assert page_encoding.body_root(statements).hex() == case["root"]
 
 
-def test_the_chain_of_the_vectors() -> None:
-    vectors = load("chain")
+@pytest.mark.parametrize("name", ["chain", "chain_2", "chain_3"])
+def test_the_chain_of_the_vectors(name: str) -> None:
+    vectors, now = load(name), None if name == "chain" else START_OF_2024_MS
     reference = Reference(bytes.fromhex(vectors["genesis"]))
     assert reference.network.hex() == vectors["network_id"]
     for number, block in enumerate(vectors["blocks"]):
         if number:
-            reference.accept(bytes.fromhex(block["sealed"]), bytes.fromhex(block["body"]))
+            reference.accept(bytes.fromhex(block["sealed"]), bytes.fromhex(block["body"]), now=now)
         assert (reference.height, reference.tip_hash.hex()) == (block["height"], block["hash"])
         assert reference.chainwork == int(block["chainwork"])
     assert reference.height > 4
+    for block in vectors.get("refused", ()):
+        with pytest.raises(Rejected) as caught:
+            reference.accept(bytes.fromhex(block["sealed"]), bytes.fromhex(block["body"]))
+        assert caught.value.code == block["code"]
+
+
+@pytest.mark.parametrize("name", ["chain_2", "chain_3"])
+def test_both_verifiers_give_the_published_results_of_proof_files(name: str) -> None:
+    vectors, check = load(name), Check()
+    subject, own = (
+        Subject(file_hash=page.sha(unhex(vectors["image"]))),
+        TrustAnchors(network_id=unhex(vectors["network_id"])),
+    )
+    for case in vectors["proof_files"]:
+        proof = unhex(case["proof"])
+        assert proof[9] == case["protocol"] + 1
+        assert check.both(name, proof, subject, own) == (case["result"], None)
+    assert check.score.problems == []
+
+
+def test_vectors_of_key_names_and_seeds() -> None:
+    vectors = load("texts")
+    for case in vectors["names"]:
+        assert name_in(replace(grant(Role.SUBMITTER, STRANGER), note=case["note"])) == case["name"]
+    for case in vectors["seeds"]:
+        assert parse_seed(case["text"]).hex() == case["seed"]
 
 
 def test_every_code_is_a_rule_of_the_table() -> None:

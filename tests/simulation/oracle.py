@@ -52,6 +52,10 @@ class Oracle:
         self.versions = VersionCheck(lambda tip, height: self._chains[tip].state.version(height))
         self.upgrades = 0
         """Blocks that were the first of their version on some chain."""
+        self.reinstatements = 0
+        """Blocks that reinstated something."""
+        self.undone_upgrades = 0
+        """Reorganisations that took off the first block with the rules of version 3."""
 
     @property
     def blocks(self) -> int:
@@ -83,6 +87,7 @@ class Oracle:
             if chain.chainwork != item.chainwork:
                 raise Violation(f"{node.name} counts work {item.chainwork}, expected {chain.chainwork}")
             self.upgrades += chain.headers[-1].version != chain.headers[-2].version
+            self.reinstatements += any(at == item.height for _, at in chain.state.heights.values())
             self._chains[item.hash] = chain
 
     def _check_checkpoint(self, node: SimNode) -> None:
@@ -99,6 +104,8 @@ class Oracle:
     def check_depth(self, node: SimNode, old: HeaderNode) -> None:
         """No node reorganises deeper than its operator allows."""
         fork = next(item for item in old.ancestors() if node.chain.tree.is_active(item))
+        before, after = (self._chains[item.hash].headers[-1].version for item in (fork, old))
+        self.undone_upgrades += before < 3 <= after
         if old.height - fork.height > node.max_reorg:
             raise Violation(
                 f"{node.name} took {old.height - fork.height} blocks off, expected at most {node.max_reorg}"

@@ -16,10 +16,13 @@ from facechain.consensus.payloads import (
     RoleApproval,
     RoleProposal,
 )
+from facechain.consensus.reinstatement import Target
+from facechain.consensus.role_changes import is_superseded
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
+from facechain.consensus.upgrade import has_v3_rules
 from facechain.node.mempool import Submission
 from support.chain import KIND_OF, make_batch
-from support.statements import grant, revoke
+from support.statements import grant, reinstate, revoke, withdraw
 
 from .nodes import SimNode
 from .versions import AHEAD_BLOCKS, NEWEST, SCHEDULE_SHARE
@@ -171,6 +174,7 @@ class Administrators:
         """By a thief's key, the newest proposal to revoke it."""
         self.checkpoints = 0
         self.changes = 0
+        self._withdrawn: list[Target] = []
 
     def act(self) -> None:
         """Say something, if they reach a node."""
@@ -186,6 +190,20 @@ class Administrators:
             self._vouch(node)
         else:
             self._change(node)
+
+    def withdraw_or_reinstate(self) -> None:
+        """Withdraw one of the first batches or its image, or propose to undo that, whatever the version is."""
+        world, draw = self._world, self._world.events.random
+        batches = [item.id for item in world.promises.statements.values() if item.kind is Kind.IMAGE_BATCH]
+        if not (world.running and world.storm and batches):
+            return
+        node = draw.choice(world.running)
+        if self._withdrawn and draw.random() < 0.5:
+            proposal = self._say(node, self._keys[0], reinstate(*self._withdrawn[-3:]))
+            self._later(self._keys[1], RoleApproval(proposal=proposal.id))
+        else:
+            self._withdrawn.append(Target(statement=draw.choice(batches[:3]), record=draw.choice((None, 0))))
+            self._say(node, self._keys[0], withdraw(self._withdrawn[-1]))
 
     def give_back(self) -> bool:
         """After the storm, give every role back that is missing on some node; tell whether one was."""
@@ -214,7 +232,10 @@ class Administrators:
 
     def _is_open(self, node: SimNode, proposal: bytes) -> bool:
         with node.aside(), node.chain.view() as view:
-            return view.proposal(proposal) is not None
+            entry = view.proposal(proposal)
+            if entry is None or entry.effective_height or not has_v3_rules(node.chain.version):
+                return entry is not None
+            return not is_superseded(view, entry, RoleProposal.decode(entry.payload))
 
     def _vouch(self, node: SimNode) -> None:
         active = node.chain.tree.active

@@ -100,6 +100,8 @@ class Shape:
     """Whether nodes hear of each other from one that all know, and by gossip; else everybody names two others."""
     old_wire: int
     """Nodes that speak an older version of the wire."""
+    reinstates: bool = False
+    """Whether the administrators withdraw and reinstate images."""
     schedules_versions: bool = False
     """Whether the administrators schedule versions of the protocol."""
     outdated: int = 0
@@ -139,6 +141,7 @@ class Shape:
             outdated=versions.choice((0, 1, 2, 3, honest)),
             begins_with=versions.choice((FIRST_VERSION, SECOND_VERSION)),
             thief=versions.random() < THIEF_SHARE,
+            reinstates=True,
         )
 
 
@@ -307,6 +310,8 @@ class World:
         self.repeat(self.shape.submit_seconds, self.submit_somewhere)
         if self.shape.administered_seconds:
             self.repeat(self.shape.administered_seconds, self.administrators.act)
+            if self.shape.reinstates and self.shape.schedules_versions:
+                self.repeat(self.shape.administered_seconds, self.administrators.withdraw_or_reinstate)
         if self.thief is not None:
             self.repeat(RUNS_SECONDS, self.thief.act)
         self.events.after(CHECK_SECONDS, self._check)
@@ -409,6 +414,8 @@ class World:
             role_changes=self.administrators.changes,
             stolen_rotations=0 if self.thief is None else self.thief.rotations,
             upgrades=self.oracle.upgrades,
+            reinstatements=self.oracle.reinstatements,
+            reorganisations_across_version_3=self.oracle.undone_upgrades,
             upgrade_stops=self.oracle.versions.stops,
             equivocations=sum(len(node.equivocators) for node in self.nodes),
             reorganisations=self.reorganised,

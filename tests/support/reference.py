@@ -69,6 +69,7 @@ class Transition:
         self.parent, self.parameters, self.hashes, self.sealer = parent, parameters, hashes, sealer
         self.height = len(hashes)
         self.second = parent.version(self.height) >= 2
+        self.third = parent.version(self.height) >= 3
         self.state = parent.copy()
         self.pixels: list[bytes] = []
         self.state.history = parent.history.append(hashes[-1])
@@ -140,12 +141,43 @@ class Transition:
         self.state.stages[one.id] = Stage(page_encoding.STAGE, payload[0], self.height, one.author, 0)
 
     def propose(self, one: Statement, payload: Any) -> None:
-        self.state.proposals[one.id] = Proposal(one.payload, self.height, (one.author,), 0)
+        found = (
+            self.state.decisions.get((payload[1], payload[2]), 0) if self.third and payload[0] < 3 else None
+        )
+        self.state.proposals[one.id] = Proposal(one.payload, self.height, (one.author,), 0, found)
         self.decide(one.id)
+
+    def proposed(self, entry: Proposal) -> Any:
+        shape = page_encoding.payload_shape(page_encoding.PROPOSE, second=True, third=True)
+        return page_encoding.decode(shape, entry.payload)
+
+    def is_void(self, entry: Proposal) -> bool:
+        action, role, subject = self.proposed(entry)[:3]
+        if not self.third or action > 2:
+            return False
+        if entry.decisions is not None:
+            return entry.decisions != self.state.decisions.get((role, subject), 0)
+        bounds = {at for span in self.state.roles.get((role, subject), Role()).intervals for at in span}
+        return (role, subject) in self.state.decisions or max(bounds - {FOREVER}, default=0) > entry.height
+
+    def reinstate(self, entry: Proposal, targets: bytes) -> None:
+        for target in (targets[at : at + 36] for at in range(0, len(targets), 36)):
+            stage, whole = self.stage_entry(target[:32]), target[32:] == b"\xff" * 4
+            require(whole or stage.kind == page_encoding.BATCH, "unknown-reference")
+            key = target[:32] if whole else b"w" + target
+            latest, reinstated = self.state.heights.get(key, (0, 0))
+            skipped = latest >= entry.height or latest < reinstated or (whole and not stage.retracted)
+            if skipped or not self.enough(entry.approvals):
+                continue
+            self.state.heights[key] = latest, self.height
+            if whole:
+                self.state.stages[key] = stage._replace(retracted=0)
+            else:
+                self.state.said[key] = u32(0)
 
     def approve(self, one: Statement, payload: Any) -> None:
         entry = self.state.proposals.get(payload[0])
-        if entry is None or entry.effective:
+        if entry is None or entry.effective or self.is_void(entry):
             raise Rejected("unknown-proposal")
         require(one.author not in entry.approvals, "duplicate-approval")
         kept = tuple(key for key in entry.approvals if self.is_admin(key))
@@ -157,12 +189,12 @@ class Transition:
 
     def decide(self, proposal: bytes) -> None:
         entry = self.state.proposals[proposal]
-        fields = page_encoding.decode(
-            page_encoding.payload_shape(page_encoding.PROPOSE, second=True), entry.payload
-        )
+        fields = self.proposed(entry)
         action, role, subject, encryption, suspect = fields[:5]
         if action == 2 and self.second:
             self.state.revocations[subject] = self.height
+        if action == 4:
+            self.reinstate(entry, fields[6])
         if not self.enough(entry.approvals):
             return
         if action == 3:
@@ -170,12 +202,16 @@ class Transition:
             require(count / 2 < wanted <= count and wanted != self.quorum(self.parent), "state-conflict")
             require(self.state.quorum == self.parent.quorum, "state-conflict")
             self.state.quorum = wanted
+        if action >= 3:
             self.state.proposals[proposal] = entry._replace(effective=self.height)
             return
         held = self.state.roles.get((role, subject), Role())
         if self.second:
             require(action == 2 or page.prime_order(subject), "state-conflict")
             require((action, role, subject) != (2, page_encoding.PRODUCER, self.sealer), "own-sealer")
+        if self.third:
+            self.state.decisions[role, subject] = self.state.decisions.get((role, subject), 0) + 1
+            suspect = held.suspect if suspect is None else suspect
         if action == 1:
             held = held.opened(self.height + 1, encryption)
             require(len(held.intervals) <= 1024, "state-conflict")
@@ -222,14 +258,17 @@ class Transition:
             self.count(b"w" + target + u32(record), one.author)
         elif not entry.retracted:
             self.state.stages[target] = entry._replace(retracted=self.height)
+        if self.third:
+            key = target if record is None else b"w" + target + u32(record)
+            self.state.heights[key] = self.height, self.state.heights.get(key, (0, 0))[1]
 
     def attest(self, one: Statement, payload: Any) -> None:
         require(self.stage_entry(payload[0]).kind == page_encoding.BATCH, "unknown-reference")
         self.count(b"t" + payload[0] + u32(payload[1]) + payload[2], one.author)
 
     def count(self, key: bytes, author: bytes) -> None:
-        said = self.state.said
-        if self.second and key + author not in said:
+        said, (_, reinstated) = self.state.said, self.state.heights.get(key, (0, 0))
+        if self.second and (key + author not in said or said[key + author] < u64(reinstated)):
             said[key] = u32(int.from_bytes(said.get(key, b""), "big") + 1)
             said[key + author] = u64(self.height)
 
@@ -281,18 +320,18 @@ class Transition:
 class Reference:
     """A linear chain, checked against the page."""
 
-    def __init__(self, genesis_bytes: bytes, known: frozenset[int] = frozenset({1, 2})) -> None:
+    def __init__(self, genesis_bytes: bytes, known: frozenset[int] = frozenset({1, 2, 3})) -> None:
         self.known = known
         unsigned, signatures = page_encoding.decode(page_encoding.GENESIS, genesis_bytes)
         magic, draft, _, numbers, time, administrators, grants = page_encoding.decode(
             page_encoding.UNSIGNED, unsigned
         )
-        if (len(numbers) != 14 and (len(numbers), draft) != (15, 3)) or numbers[14:] == [0]:
+        if (len(numbers) != 14 and (len(numbers), draft) not in {(15, 3), (15, 4)}) or numbers[14:] == [0]:
             raise Malformed
         self.network, self.parameters = sha(unsigned), dict(zip(LIMITS, [*numbers, 0], strict=False))
         one = self.parameters
         message = page.to_sign("genesis", self.network)
-        ok = len(genesis_bytes) <= 65_536 and magic == "facechain/genesis/v1" and draft in {2, 3}
+        ok = len(genesis_bytes) <= 65_536 and magic == "facechain/genesis/v1" and draft in {2, 3, 4}
         ok = ok and all(low <= one[name] <= high for name, (low, high) in LIMITS.items())
         ok = ok and (one["retarget"] == 2 or one["future_limit"] <= one["half_life"] // 8)
         ok = ok and one["heartbeat"] < one["spacing"] and one["max_statement"] <= one["max_body"]
@@ -304,7 +343,7 @@ class Reference:
             raise Malformed
         page.to_target(one["pow_limit"])
         version = draft - 1
-        if version == 2:
+        if version >= 2:
             keys = [*administrators, *(key for _, key in grants)]
             if not all(map(page.prime_order, keys)) or page_encoding.PRODUCER not in {
                 role for role, _ in grants
@@ -312,8 +351,8 @@ class Reference:
                 raise Malformed
         roles = [(page_encoding.ADMIN, key) for key in administrators] + [(role, key) for role, key in grants]
         self.state = State(self.network, roles=dict.fromkeys(roles, Role(((1, FOREVER),))))
-        if version == 2:
-            self.state.versions = Versions(0, 2, 2, 0)
+        if version >= 2:
+            self.state.versions = Versions(0, version, version, 0)
         self.state_root = self.state.root()
         block = (self.state_root, time, self.first_bits(), ZERO, 0)
         self.headers = [page_encoding.Header(version, 0, self.network, page_encoding.body_root([]), *block)]
@@ -403,6 +442,8 @@ class Reference:
             require(one.size <= self.parameters["max_statement"], "oversized")
             signed = page.to_sign("statement", self.network, one.id)
             require(verify(one.author, one.signature, signed), "bad-signature")
-            transition.apply(one, page_encoding.parse_payload(one, self.network, transition.second))
+            transition.apply(
+                one, page_encoding.parse_payload(one, self.network, transition.second, transition.third)
+            )
         require(transition.end().root() == header.state_root, "bad-state-root")
         return transition.state

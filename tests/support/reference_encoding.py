@@ -246,6 +246,11 @@ SECOND_PAYLOADS = {
     ),
 }
 """What version 2 knows besides."""
+REINSTATEMENT = fields(
+    *(uint(8, range(4, 5)), uint(8, range(1, 2)), lambda v: v == ZERO, *[lambda v: v is None] * 2),
+    *(text(512), lambda v: isinstance(v, bytes) and len(v) in range(36, 36 * 1024 + 1, 36)),
+)
+"""The proposal that version 3 adds."""
 UNSIGNED = fields(
     *(text(64), U32, text(64), array(U64, 15), U64),
     *(array(BIN32), array(fields(uint(8, range(2, 4)), BIN32), 1024)),
@@ -274,15 +279,16 @@ def body_root(statements: Sequence[Statement]) -> bytes:
     return tagged("facechain/body/v1", sizes, merkle([one.leaf for one in statements]))
 
 
-def payload_shape(kind: int, second: bool) -> Shape:
+def payload_shape(kind: int, second: bool, third: bool = False) -> Shape:
     shapes = [PAYLOADS[kind], *([SECOND_PAYLOADS[kind]] if second and kind in SECOND_PAYLOADS else [])]
+    shapes += [REINSTATEMENT] if third and kind == PROPOSE else []
     return lambda v: any(shape(v) for shape in shapes)
 
 
-def parse_payload(one: Statement, network: bytes, second: bool = False) -> Any:
+def parse_payload(one: Statement, network: bytes, second: bool = False, third: bool = False) -> Any:
     """The payload's fields, when no rule of its kind is broken that needs no state."""
     try:
-        value, ok = decode(payload_shape(one.kind, second), one.payload), True
+        value, ok = decode(payload_shape(one.kind, second, third), one.payload), True
     except Malformed:
         raise Rejected("bad-payload") from None
     if one.batch is not None:

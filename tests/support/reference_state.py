@@ -51,6 +51,7 @@ class Proposal(NamedTuple):
     height: int
     approvals: tuple[bytes, ...]
     effective: int
+    decisions: int | None = None
 
 
 class Stage(NamedTuple):
@@ -115,6 +116,9 @@ class State:
     days: dict[bytes, tuple[int, int]] = field(default_factory=dict)
     stages: dict[bytes, Stage] = field(default_factory=dict)
     said: dict[bytes, bytes] = field(default_factory=dict)
+    decisions: dict[tuple[int, bytes], int] = field(default_factory=dict)
+    heights: dict[bytes, tuple[int, int]] = field(default_factory=dict)
+    """Withdrawal heights, by the key of the target's entry."""
     history: History = field(default_factory=History)
     runs: tuple[Run, ...] = ()
     index: bytes = page.sha(b"")
@@ -149,7 +153,15 @@ class State:
             b"r" + bytes([role]) + key: page_encoding.encode(entry)
             for (role, key), entry in self.roles.items()
         }
-        roles |= {b"p" + key: page_encoding.encode(entry) for key, entry in self.proposals.items()}
+        roles |= {
+            b"p" + key: page_encoding.encode(entry[:4] if entry.decisions is None else entry)
+            for key, entry in self.proposals.items()
+        }
+        roles |= {b"d" + bytes([role]) + key: u64(count) for (role, key), count in self.decisions.items()}
+        heights = {key: u64(latest) + u64(reinstated) for key, (latest, reinstated) in self.heights.items()}
+        stages = {key: value + heights.get(key, b"") for key, value in self.said.items()}
+        for key, stage in self.stages.items():
+            stages[key] = page_encoding.encode((*stage, heights[key]) if key in heights else stage)
         roles |= {b"s" + key: u64(height) for key, height in self.revocations.items()}
         roles[b"a"] = b"".join(self.administrators()) + bytes([self.quorum] if self.quorum else [])
         parts = {
@@ -161,9 +173,7 @@ class State:
                     for key, value in self.sequences.items()
                 }
             ),
-            "stages": _sparse(
-                self.said | {key: page_encoding.encode(value) for key, value in self.stages.items()}
-            ),
+            "stages": _sparse(stages),
             "history": self.history.root(),
             "index": self.index,
         }

@@ -16,6 +16,7 @@ from facechain.consensus.payloads import (
     RoleProposal,
     ViewGrant,
 )
+from facechain.consensus.reinstatement import Target
 from support.chain import make_batch, make_stage, seed
 
 
@@ -56,6 +57,16 @@ def wanted_quorum(number: int) -> RoleProposal:
         note="",
         quorum=number,
     )
+
+
+def withdraw(target: Target, reason: str = "stolen") -> Retract:
+    """Withdraw a batch, a stage or an image."""
+    return Retract(target=target.statement, record=target.record, reason=reason)
+
+
+def reinstate(*targets: Target) -> RoleProposal:
+    """Propose to undo withdrawals."""
+    return RoleProposal.reinstating(targets)
 
 
 def rotation(old: LedgerKey, new: LedgerKey, network_id: bytes) -> KeyRotate:

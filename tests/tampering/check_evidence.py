@@ -32,8 +32,9 @@ from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch
+from support.reinstated import TARGETS
 from support.submitting import PAST_MS
-from tampering import absent, batches, forgeries, honest
+from tampering import absent, batches, forgeries, honest, reinstatements
 from tampering.fields import Tampering, tamperings
 
 EXAMPLE = Path(__file__).parents[2] / "docs" / "examples" / "verify_proof.py"
@@ -160,6 +161,14 @@ class Check:
             if result not in {Result.FAILED, Result.UNVOUCHED}:
                 self.score.note("forged_verified", item.what)
 
+    def lie_about_reinstatements(self) -> None:
+        """Judge files that fake a reinstatement, or hide a later withdrawal."""
+        for what, history, lie in (item for name in TARGETS for item in reinstatements.lies(name)):
+            self.score.lies += 1
+            own = TrustAnchors(network_id=history.genesis.network_id)
+            if self.both(what, lie.encode(), honest.SUBJECT, own)[0] not in {Result.FAILED, Result.WITHDRAWN}:
+                self.score.note("lies_believed", what)
+
     def lie(self, every: int = 1) -> None:
         """Audit through a node that hands out true evidence but for one field."""
         picture = make_picture(1)
@@ -221,6 +230,7 @@ def run(files: Sequence[honest.Honest], *, every: int = 1) -> Score:
     check.tamper_absence(every)
     check.forge(files[0])
     check.lie(every)
+    check.lie_about_reinstatements()
     check.lie_about_batches()
     return check.score
 

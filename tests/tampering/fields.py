@@ -55,6 +55,7 @@ ANY = -1
 """In a path: whatever the number."""
 
 _ENTRY = ((1,), PACKED), ((1, 0), HASHES)
+_ENTRIES_OF_VERSION_4 = (17, 0, ANY), (17, 1, ANY, ANY)
 CODECS: dict[Path, Codec] = {
     (0,): PACKED,
     (0, 0): PACKED,
@@ -81,7 +82,7 @@ CODECS: dict[Path, Codec] = {
     (15, ANY, 2): PACKED,
 } | {
     (*place, *inner): codec
-    for place in ((4,), (7,), (8, ANY), (10,), (13, 0), (14, ANY, 2), (16, ANY))
+    for place in ((4,), (7,), (8, ANY), (10,), (13, 0), (14, ANY, 2), (16, ANY), *_ENTRIES_OF_VERSION_4)
     for inner, codec in _ENTRY
 }
 """Which packed bytes hold fields."""
@@ -115,6 +116,7 @@ LAYERS: dict[Path, str] = {
     (14,): "chain",
     (15,): "provenance",
     (16,): "provenance",
+    (17,): "provenance",
 }
 """The layer that notices a change; the longest path that fits counts."""
 
@@ -174,9 +176,14 @@ def _variants(value: Any, path: Path) -> Iterator[tuple[str, Any]]:
             yield f"{name} changed", other
 
 
+def _swapped(fields: list[Any]) -> list[Any]:
+    """Swap the last two fields of a file of version 4, so that the counts are number 16 in every version."""
+    return [*fields[:16], *reversed(fields[16:])]
+
+
 def tamperings(proof: bytes) -> Iterator[Tampering]:
     """Yield every way in which one field of a proof file is another; some of these have no valid form."""
-    for what, changed in _variants(msgpack.unpackb(proof[PREFIX_BYTES:]), ()):
+    for what, changed in _variants(_swapped(msgpack.unpackb(proof[PREFIX_BYTES:])), ()):
         path = tuple(int(part) for part in what.split()[0].split("."))
-        data = proof[:PREFIX_BYTES] + bytes(msgpack.packb(changed))
+        data = proof[:PREFIX_BYTES] + bytes(msgpack.packb(_swapped(changed)))
         yield Tampering(what=what, layer=layer_of(path), proof=data)

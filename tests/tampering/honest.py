@@ -12,11 +12,12 @@ from facechain.consensus.payloads import Retract
 from facechain.media.pixels.pixel_hashing import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.checkpoint_chain import LinkProver
 from facechain.node.proofs.evidence_collector import build_evidence
-from support.chain import SUBMITTER, make_genesis
+from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis
 from support.light import active_blocks
 from support.links import GOVERNORS, decide, vouch
 from support.registry import Registered, make_png, register
-from support.statements import grant, revoke, wanted_quorum
+from support.reinstated import History
+from support.statements import grant, reinstate, revoke, wanted_quorum, withdraw
 
 FILES = [make_png(number) for number in range(5)]
 RECORD = 2
@@ -64,6 +65,17 @@ def counted() -> Honest:
     return Honest(name="counted", proof=proof, result=Result.WITHDRAWN, network=genesis.network_id)
 
 
+def reinstated() -> Honest:
+    """Return what only version 3 has: an attested image that was reinstated, as were its batch and stages."""
+    history = History(files=FILES)
+    history.attest(PRODUCER)
+    history.mine(SUBMITTER, *map(withdraw, history.targets.values()))
+    history.mine(ADMIN, reinstate(*history.targets.values()))
+    history.checkpoint()
+    proof, _ = prove(history.registered)
+    return Honest(name="reinstated", proof=proof, result=Result.VERIFIED, network=history.genesis.network_id)
+
+
 def honest_files() -> tuple[Honest, ...]:
     """Return one proof file of each sort."""
     registered = governed()
@@ -76,6 +88,7 @@ def honest_files() -> tuple[Honest, ...]:
         Honest(name="without links", proof=plain, result=Result.UNVOUCHED),
         Honest(name="withdrawn since", proof=withdrawn, result=Result.WITHDRAWN),
         counted(),
+        reinstated(),
     )
 
 

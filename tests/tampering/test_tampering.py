@@ -6,7 +6,7 @@ from tampering.check_evidence import ABSENCE_EXAMPLE, EXAMPLE, run
 EVERY = 11
 """Coprime to the number of fields of most parts, so that each part has its turn."""
 
-LINES_MAX = 300
+LINES_MAX = 340
 
 
 def test_no_tampering_forgery_or_lie_is_verified() -> None:

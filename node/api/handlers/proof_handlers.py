@@ -10,11 +10,12 @@ from aiohttp import web
 from ....consensus.audit.role_and_header_files import encode_frames
 from ....consensus.base.encoding import pack
 from ....consensus.enums_and_permissions import Role
+from ....consensus.state import prove_history
 from ...proofs.errors import EvidenceUnavailable
 from ...proofs.proof_file_builder import ProofFiles
 from ...proofs.role_and_header_proofs import prove_role
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import bad_request, not_found
+from ..base.error_responses import bad_request, not_found, try_again
 from ..base.parameters import path_hash, query_uint, read_hashes
 from .server_config_and_context import context_of
 
@@ -81,6 +82,22 @@ async def get_header_proofs(request: web.Request) -> web.Response:
 
     data = await context.reader.view(prove)
     return web.Response(body=data, content_type=OCTETS)
+
+
+async def get_checkpoint_proofs(request: web.Request) -> web.Response:
+    """Handle `GET /v1/proofs/checkpoints`: return the checkpoint chain that this node puts into proof files."""
+    context = context_of(request)
+
+    def prove(snapshot: ChainSnapshot) -> bytes:
+        found, is_answered = context.proofs.links.newest(snapshot.chain)
+        if not is_answered:
+            raise try_again("busy", "the node is building its checkpoint chain")
+        if found is None:
+            return pack([[], b""])
+        state, links = found
+        return pack([[link.encode() for link in links], b"".join(prove_history(state, 0))])
+
+    return web.Response(body=await context.reader.view(prove), content_type=OCTETS)
 
 
 async def post_evidence(request: web.Request) -> web.Response:

@@ -14,6 +14,7 @@ from aiohttp import web
 from ....consensus.audit.not_found_reliability import Search
 from ....consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
 from ....media.watermark.registration_code import CODE_BYTES
+from ...index.chain_index import Place
 from ...index.hamming_scan import HashQuery
 from ...proofs.absence import AbsenceUnprovable
 from ...proofs.errors import EvidenceUnavailable
@@ -46,11 +47,12 @@ from ..base.parameters import (
 from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import block_view, blocks_view
 from ..views.cached_image_lookup import image_json
-from ..views.checkpoints import checkpoints_view
+from ..views.checkpoints import checkpoints_view, links_view
 from ..views.equivocations import equivocations_view
 from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
 from ..views.provenance import provenance_view
+from ..views.signed_statements import signed_statements_view, withdrawals_view
 from ..views.statements import statement_bytes, statement_view
 from ..views.upgrades import upgrades_view
 from ..views.watermarks import watermark_view
@@ -100,6 +102,21 @@ async def get_account(request: web.Request) -> web.Response:
     )
 
 
+async def get_account_statements(request: web.Request) -> web.Response:
+    """Handle `GET /v1/accounts/{key}/statements`: list what a key has signed from a block on."""
+    key, start = (
+        path_hash(request, "key"),
+        Place(query_uint(request, "since", 0), query_uint(request, "index", 0)),
+    )
+    return await json_view(request, lambda snapshot: signed_statements_view(snapshot, key, start))
+
+
+async def get_statement_withdrawals(request: web.Request) -> web.Response:
+    """Handle `GET /v1/statements/{id}/withdrawals`: say who withdrew a target, and when it was reinstated."""
+    target, record = path_hash(request, "id"), optional_uint(request, "record", maximum=2**32 - 1)
+    return await json_view(request, lambda snapshot: withdrawals_view(snapshot, target, record))
+
+
 async def get_roles(request: web.Request) -> web.Response:
     """Handle `GET /v1/roles`: list the current and former holders of each role."""
     height = optional_uint(request, "height")
@@ -123,7 +140,11 @@ async def get_checkpoints(request: web.Request) -> web.Response:
     if len(names) > ENDORSED_BLOCKS_MAX:
         raise bad_request("at", expected=f"at most {ENDORSED_BLOCKS_MAX} heights", got=len(names))
     at = [read_uint(name, "at") for name in names if name]
-    return await json_view(request, lambda snapshot: checkpoints_view(snapshot, first, at))
+    prover = context_of(request).proofs.links
+    return await json_view(
+        request,
+        lambda snapshot: {**checkpoints_view(snapshot, first, at), "links": links_view(snapshot, prover)},
+    )
 
 
 async def get_upgrade(request: web.Request) -> web.Response:

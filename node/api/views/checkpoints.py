@@ -8,6 +8,7 @@ from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.enums_and_permissions import Role
 from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
 from ...index.checkpoint_votes import changed_quorums
+from ...proofs.checkpoint_chain import LinkProver
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
@@ -54,6 +55,23 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
             {"height": height, "hash": snapshot.header_at(height).hash.hex()}
             for height in at
             if height <= snapshot.height
+        ],
+    }
+
+
+def links_view(snapshot: ChainSnapshot, prover: LinkProver) -> JsonObject:
+    """Return the JSON that says how far votes lead from the genesis, and which votes would lead further."""
+    history, steps = prover.reach(snapshot.chain)
+    height = steps[-1].height if steps else 0
+    board = history.terms.board_after(height)
+    return {
+        "height": height,
+        "count": len(steps),
+        "administrators": sorted(key.hex() for key in board.keys),
+        "quorum": board.needed(snapshot.genesis),
+        "missing": [
+            {"height": at, "administrators": sorted(key.hex() for key in keys), "needed": needed}
+            for at, keys, needed in history.missing_votes(snapshot.genesis, height)
         ],
     }
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ....consensus.audit.extract_provenance import disputed_since
+from ....consensus.audit.counting_statements import disputed_since
 from ....consensus.audit.not_found_reliability import Search
 from ....consensus.enums_and_permissions import PERMISSIONS, Kind
 from ....consensus.image_records import NO_CLUSTER, Record

@@ -23,6 +23,7 @@ from ....consensus.payloads import (
     Stage,
     ViewGrant,
 )
+from ....consensus.reinstatement import TARGET_BYTES, split_targets
 from ....consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statement
 from ...index.chain_index import Place
 from ...mempool import Drop
@@ -198,7 +199,15 @@ def proposal_payload_view(payload: RoleProposal) -> JsonObject:
         "note": payload.note,
         "name": name_in(payload),
         "quorum": payload.quorum,
+        "target_count": None if payload.targets is None else len(payload.targets) // TARGET_BYTES,
     }
+
+
+def _targets_view(payload: RoleProposal) -> JsonObject:
+    if payload.targets is None:
+        return {}
+    targets = split_targets(payload.targets)
+    return {"targets": [{"target": item.statement.hex(), "record": item.record} for item in targets]}
 
 
 def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
@@ -218,7 +227,7 @@ def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
         case Stage():
             view = stage_view(payload)
         case RoleProposal():
-            view = proposal_payload_view(payload)
+            view = {**proposal_payload_view(payload), **_targets_view(payload)}
         case RoleApproval():
             view = {"proposal": payload.proposal.hex()}
         case KeyRotate():

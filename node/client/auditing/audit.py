@@ -164,9 +164,10 @@ async def audit_image(
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     """Return a proof file for an audited image, if possible one that others can verify with only the genesis file.
 
-    That is possible once a checkpoint includes the registration. Until then, return the proof that the audit
-    itself used. Return None if the audit found no valid proof.
+    That is possible once a checkpoint includes the registration and whatever decides its result. Until then,
+    return the proof that the audit itself used. Return None if the audit found no valid proof.
     """
+    from ....consensus.audit.combine_registrations import result_of
     from ....consensus.audit.evidence_verification import Subject
 
     claim = found.primary
@@ -177,7 +178,8 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
         check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.story.network_id
     )
     is_same = again.story is not None and again.story.batch == claim.story.batch
-    return linked if is_same else claim.proof
+    agrees = result_of(again.judged.reasons) is result_of(claim.judged.reasons)
+    return linked if is_same and agrees else claim.proof
 
 
 def audit_proof(

@@ -35,7 +35,7 @@ class Proof:
     absence: JudgedAbsence | None = None
     """The verified result if this is a proof that the image is not registered; otherwise None."""
     awaits_checkpoint: bool = False
-    """True if the administrators have not yet declared the block with the registration final.
+    """True if no checkpoint that auditors can verify covers the registration and its present status yet.
 
     Verifying this proof then requires the chain's block headers.
     """
@@ -48,13 +48,13 @@ async def fetch_proof(
 
     The proof can be verified later without a node. Raises NoProof if none is available.
     """
+    from ....consensus.audit.proof_file_format import Evidence
+
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:
             raise NoProof("there is no valid evidence")
-        story = found.claims[0].story
-        is_early = story is not None and (story.checkpoint_height or 0) < story.height
-        return Proof(content=content, awaits_checkpoint=is_early)
+        return Proof(content=content, awaits_checkpoint=not Evidence.decode(content).links)
     pixel_hash = found.digest if found.image is None else found.image.pixel_hash
     if pixel_hash is None:
         raise NoProof("an image that cannot be registered has no proof of absence")

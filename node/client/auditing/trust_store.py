@@ -19,10 +19,9 @@ from ..submitting.outbox import write_durably
 from ..submitting.statement_signing import known_network
 
 if TYPE_CHECKING:
-    from ....consensus.audit.checkpoint_chain import SeenLink
+    from ....consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
     from ....consensus.audit.judgement import TrustAnchors
     from ....consensus.audit.light_client import LightClient, TrustedStart
-    from ....consensus.audit.proof_file_format import Evidence
     from ....consensus.params import Genesis
     from ...settings.data_dir import DataDir
     from ..base.low_level_client import NodeApi
@@ -165,6 +164,19 @@ def trust_store(network_id: bytes | None, data_dir: DataDir) -> TrustStore | Non
     return None if network_id is None else TrustStore(data_dir.audits, network_id)
 
 
+async def fetch_links(node: NodeApi) -> tuple[tuple[CheckpointLink, ...], tuple[bytes, ...]]:
+    """Download a node's checkpoint chain, and the history path of block 0 under its last block. Neither is verified.
+
+    Raises DecodeError if the answer is malformed.
+    """
+    from ....consensus.audit.proof_file_format import MAX_EVIDENCE_BYTES, read_links
+    from ....consensus.audit.state_proof import read_path
+    from ....consensus.base.encoding import as_array, unpack
+
+    links, path = as_array(unpack(await node.checkpoint_proofs(), max_bytes=MAX_EVIDENCE_BYTES), "links", 2)
+    return read_links(links, least=0), read_path(path, "genesis path")
+
+
 async def _start_at_link(
     node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
 ) -> tuple[LightClient | None, SeenLink | None]:
@@ -177,24 +189,31 @@ async def _start_at_link(
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
     from ....consensus.audit.light_client import LightClient
     from ....consensus.audit.proof_file_format import Evidence
+    from ....consensus.audit.proof_part_checks import read_checkpoint
     from ....consensus.base.errors import ConsensusError
 
     try:
         evidence = Evidence.decode(await node.linked_evidence(digest, 0))
-        if not evidence.links:
+        links, genesis_path, final = evidence.links, evidence.genesis_path, evidence.checkpoint.entry.value
+        if not links and final and read_checkpoint(final)[0] >= evidence.blocks[0].sealed.height:
+            # The image's status has changed since the checkpoint, so the node has proven it under the tip.
+            links, genesis_path = await fetch_links(node)
+        if not links:
             return None, seen
-        check_links(genesis, evidence.links)
-        newest = seen.accept(genesis, evidence.links) if seen else SeenLink.of(genesis, evidence.links[-1])
-        start = await _trusted_start(node, evidence, genesis)
-        return LightClient.from_trusted(genesis, start, evidence.links[-1].sealed.hash), newest
+        check_links(genesis, links)
+        newest = seen.accept(genesis, links) if seen else SeenLink.of(genesis, links[-1])
+        start = await _trusted_start(node, links[-1], genesis_path, genesis)
+        return LightClient.from_trusted(genesis, start, links[-1].sealed.hash), newest
     except (ClientError, ConsensusError):
         return None, seen
 
 
-async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) -> TrustedStart:
+async def _trusted_start(
+    node: NodeApi, link: CheckpointLink, genesis_path: tuple[bytes, ...], genesis: Genesis
+) -> TrustedStart:
     """Fetch what a light client needs in order to start at a checkpoint instead of at the genesis.
 
-    The checkpoint is the newest one in `evidence`, an image's proof. The headers just before it are fetched,
+    `genesis_path` proves that block 0 is an ancestor of that checkpoint. The headers just before it are fetched,
     because validating later headers depends on them.
     """
     from ....consensus.audit.light_client import TrustedStart
@@ -204,7 +223,7 @@ async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) ->
     from ....consensus.chain import context_headers
     from ....consensus.state_transition import genesis_block
 
-    link, zero = evidence.links[-1], genesis_block(genesis)[0]
+    zero = genesis_block(genesis)[0]
     height = link.sealed.height
     lowest = max(0, height - context_headers(genesis.params) + 1)
     frames = b"" if height == 1 else await node.header_proofs(max(lowest, 1), height - max(lowest, 1))
@@ -215,7 +234,7 @@ async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) ->
         first = SealedHeader.decode(await node.sealed_header((await node.block(1)).hash)).header
         # Blocks 0 and 1 are siblings in the history tree, so their Merkle paths differ only in the first
         # hash.
-        path = (merkle.leaf_hash(zero.hash), *evidence.genesis_path[1:])
+        path = (merkle.leaf_hash(zero.hash), *genesis_path[1:])
     return TrustedStart(
         sealed=link.sealed,
         ancestors=(zero.header, *ancestors) if lowest == 0 else tuple(ancestors),

@@ -51,6 +51,47 @@ class EndorsedBlock:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MissingVotes:
+    """A block that needs more votes before auditors can follow a change of administrators."""
+
+    height: int
+    administrators: frozenset[bytes]
+    """The administrators from before the change who have not voted for the block."""
+    needed: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LinkStatus:
+    """How far the checkpoint chain leads an auditor who has only the genesis file."""
+
+    height: int
+    """The height of its last checkpoint; 0 if it has none."""
+    count: int
+    administrators: frozenset[bytes]
+    """The administrators whom such an auditor knows at its end. `quorum` of them must vote to extend it."""
+    quorum: int
+    missing: tuple[MissingVotes, ...]
+
+    @classmethod
+    def of(cls, value: object) -> Self:
+        fields = Fields.of("links", value)
+        return cls(
+            height=fields.number("height"),
+            count=fields.number("count"),
+            administrators=frozenset(fields.hashes("administrators")),
+            quorum=fields.number("quorum"),
+            missing=tuple(
+                MissingVotes(
+                    height=item.number("height"),
+                    administrators=frozenset(item.hashes("administrators")),
+                    needed=item.number("needed"),
+                )
+                for item in fields.objects("missing")
+            ),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoints:
     """The response of `GET /v1/checkpoints`: the current checkpoint, and the votes for later blocks.
 
@@ -69,6 +110,8 @@ class Checkpoints:
     chain: Mapping[int, bytes]
     """The node's block hash at each height that the client asked for. Heights above the tip are omitted."""
     content: Mapping[str, Any]
+    links: LinkStatus | None = None
+    """None if the node has release 0.5.0 or an earlier one."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -83,6 +126,7 @@ class Checkpoints:
             blocks={block.height: block for block in blocks},
             chain={item.number("height"): item.hash("hash") for item in fields.objects("chain")},
             content=fields.content,
+            links=LinkStatus.of(fields.content["links"]) if "links" in fields.content else None,
         )
 
     @property
@@ -106,15 +150,15 @@ class Checkpoints:
         Only blocks with at least `depth` blocks after them qualify. The newest such block whose height is a
         multiple of `every` is due. So is every such block that changed the set of administrators. The
         outgoing administrators must sign that block while they can, because their signatures are how an
-        auditor learns to trust their successors.
+        auditor learns to trust their successors. A block below the newest checkpoint is due only if auditors
+        still need this vote for that.
         """
         deepest = self.height - depth
         wanted = {deepest - deepest % every, *self.changes}
-        return tuple(
-            height
-            for height in sorted(wanted)
-            if max(self.final_height, 1) <= height <= deepest and key not in self.approvals(height)
-        )
+        due = {height for height in wanted if height >= max(self.final_height, 1) and key not in self.approvals(height)}
+        missing = () if self.links is None else self.links.missing
+        due |= {item.height for item in missing if key in item.administrators}
+        return tuple(sorted(height for height in due if height <= deepest))
 
     def next_due(self, *, every: int, depth: int) -> tuple[int, int]:
         """Return the next checkpoint height, a multiple of `every`, and the tip height at which to vote for it.

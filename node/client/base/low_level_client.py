@@ -435,6 +435,10 @@ class NodeApi(NodeSession):
         """Download a proof of the block heights at which `key` held a role, such as producer. It is unverified."""
         return await self._download(f"/v1/proofs/roles/{role}/{key.hex()}")
 
+    async def checkpoint_proofs(self) -> bytes:
+        """Download the checkpoint chain that the node puts into proof files, unverified."""
+        return await self._download("/v1/proofs/checkpoints")
+
     async def header_proofs(self, first: int, limit: int) -> bytes:
         """Download up to `limit` block headers from the height `first` on, for a light client.
 

@@ -242,6 +242,17 @@ class Proposal:
     """For a proposal that gives a public key a display name, that name."""
     quorum: int | None = None
     """For a proposal to change how many administrators must agree, the new number; otherwise None."""
+    suspect_since: int | None = None
+    """For a revocation that disputes the key's statements, the height from which it does."""
+    target_count: int | None = None
+    """For a proposal to undo withdrawals, the number of its images, batches and stages; otherwise None."""
+    is_void: bool = False
+    """Whether a later decision on the same role of the key has voided the proposal. Needs protocol version 3."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the proposal can still be approved."""
+        return self.effective_height is None and not self.is_void
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -256,6 +267,9 @@ class Proposal:
             effective_height=fields.optional_number("effective_height"),
             name=fields.optional_text("name"),
             quorum=fields.optional_number("quorum"),
+            suspect_since=fields.optional_number("suspect_since"),
+            target_count=fields.optional_number("target_count"),
+            is_void=fields.content.get("void") is True,
         )
 
 

@@ -91,11 +91,11 @@ def test_context_looks_at_no_more_ancestors_than_it_says(window: int) -> None:
 
 
 def test_tree_takes_the_versions_that_it_was_told() -> None:
-    block = ChainBuilder().forge(version=3)
+    block = ChainBuilder().forge(version=4)
     plain = ChainBuilder()
     with pytest.raises(Temporary, match="unknown-version"):
         plain.tree.add_header(block.sealed)
-    tree = BlockTree(plain.genesis_block.sealed, plain.params, versions={1, 3})
+    tree = BlockTree(plain.genesis_block.sealed, plain.params, versions={1, 4})
     assert tree.add_header(block.sealed).hash == block.hash
 
 

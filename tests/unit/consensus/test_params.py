@@ -108,7 +108,7 @@ def test_network_id_commits_to_everything_but_the_signatures() -> None:
 
 UNSIGNED: list[tuple[int, object, str]] = [
     (0, "facechain/genesis/v2", "genesis"),
-    (1, PROTOCOL_DRAFT + 2, "protocol draft"),
+    (1, PROTOCOL_DRAFT + 3, "protocol draft"),
     (1, True, "protocol draft"),
     (2, "x" * 65, "network name"),
     (2, "a\nb", "network name"),

@@ -89,7 +89,7 @@ WRONG: list[tuple[Kind, int, object, str]] = [
     (Kind.STAGE, 4, [["x" * 65, ""]], "detail key"),
     (Kind.STAGE, 4, [["b", ""], ["a", ""]], "details"),
     (Kind.STAGE, 4, [["a", ""], ["a", ""]], "details"),
-    (Kind.ROLE_PROPOSAL, 0, 4, "action"),
+    (Kind.ROLE_PROPOSAL, 0, 5, "action"),
     (Kind.ROLE_PROPOSAL, 0, int(RoleAction.QUORUM), "quorum"),
     (Kind.ROLE_PROPOSAL, 1, 5, "role"),
     (Kind.ROLE_PROPOSAL, 1, int(Role.PRODUCER), "encryption key"),

@@ -102,9 +102,11 @@ def test_parameters() -> None:
         least, most = _RANGES.get(name, ("-", "-"))
         expected.append([name, f"u{width}", str(int(getattr(chosen, name))), str(least), str(most)])
     assert [row[:5] for row in rows] == expected
-    first, second = params.DRAFTS.values()
+    first, second, third = params.DRAFTS.values()
     text = " ".join(section("Genesis and parameters").split())
-    assert f"The draft is {first} for a network that begins with version 1, and {second} for one" in text
+    assert (
+        f"The draft is {first}, {second} or {third} for a network that begins with version 1, 2 or 3" in text
+    )
 
 
 def test_state_parts() -> None:

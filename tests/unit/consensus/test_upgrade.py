@@ -146,7 +146,7 @@ def test_software_that_does_not_know_a_version_says_which_and_where() -> None:
         schedule.check_known(12)
     assert (caught.value.version, caught.value.height) == (7, 12)
     assert caught.value.diagnostics() == (
-        "upgrade-needed: block 12 needs protocol version 7, but this release supports only 1, 2; "
+        "upgrade-needed: block 12 needs protocol version 7, but this release supports only 1, 2, 3; "
         "install a newer release and restart the node. The chain up to block 11 is intact"
     )
     assert schedule.check_known(12, {1, 7}) == 7
@@ -155,7 +155,7 @@ def test_software_that_does_not_know_a_version_says_which_and_where() -> None:
 def test_a_block_of_an_unknown_version_is_not_judged() -> None:
     """A store that newer software filled: headers are there that this software would not have added."""
     chain = network()
-    decide(chain, 3, 2)
+    decide(chain, 4, 2)
     block = chain.forge()
     chain.versions = SUPPORTED_VERSIONS
     with pytest.raises(UpgradeNeeded):

@@ -88,7 +88,7 @@ def bad_height(chain: ChainBuilder) -> None:
 
 
 def unknown_version(chain: ChainBuilder) -> None:
-    chain.check(chain.forge(version=3))
+    chain.check(chain.forge(version=4))
 
 
 def bad_version_too_early(_chain: ChainBuilder) -> None:

@@ -29,7 +29,7 @@ def test_two_administrators_vouch_for_the_block_below_the_margin(
     assert run(["checkpoint", "create", "2", "--key", "bob", "--wait", "1"]) == 0
     capsys.readouterr()
     expected = {"height": 2, "hash": node.block_hash(2).hex(), "lacking": []}
-    assert output(capsys, "checkpoint", "show") == expected
+    assert output(capsys, "checkpoint", "show") == {**expected, "proof_height": 2}
 
 
 @pytest.mark.slow
@@ -39,7 +39,7 @@ def test_show_says_whose_votes_are_missing(node: ApiThread, capsys: pytest.Captu
     output(capsys, "checkpoint", "create", "1", "--key", "alice")
     found = output(capsys, "checkpoint", "show", code=1)
     missing = {"height": 1, "hash": node.block_hash(1).hex(), "administrators": [BOB.public.hex()]}
-    assert found == {"height": None, "hash": None, "lacking": [missing]}
+    assert found == {"height": None, "hash": None, "proof_height": None, "lacking": [missing]}
     output(capsys, "checkpoint", "create", "1", "--key", "bob")
     output(capsys, "checkpoint", "create", "2", "--key", "bob")
     assert run(["checkpoint", "show"]) == 0

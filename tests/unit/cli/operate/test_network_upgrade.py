@@ -29,7 +29,7 @@ def shown(capsys: pytest.CaptureFixture[str]) -> Any:
     return json.loads(capsys.readouterr().out)
 
 
-NUMBERS = ("--version", "3", "--height", "50")
+NUMBERS = ("--version", "4", "--height", "50")
 
 
 @pytest.mark.slow
@@ -38,16 +38,16 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
     assert ask("propose", "alice", *NUMBERS) == 0
     assert "upgrade request" in capsys.readouterr().out
     (request,) = shown(capsys)["requests"]
-    assert (request["version"], request["activation_height"], len(request["approvals"])) == (3, 50, 1)
+    assert (request["version"], request["activation_height"], len(request["approvals"])) == (4, 50, 1)
     assert run(["network", "upgrade", "show"]) == 0
     assert "1 of 2" in capsys.readouterr().out
     assert ask("propose", "bob", *NUMBERS) == 0
     view = shown(capsys)
-    assert view["scheduled"] == {"version": 3, "activation_height": 50, "known": False}
-    assert (view["block_version"], view["supported"], view["requests"]) == (1, [1, 2], [])
+    assert view["scheduled"] == {"version": 4, "activation_height": 50, "known": False}
+    assert (view["block_version"], view["supported"], view["requests"]) == (1, [1, 2, 3], [])
     assert run(["network", "upgrade", "show"]) == 0
     assert (
-        "version 3 from block 50 on (not supported: this node will stop before that block)"
+        "version 4 from block 50 on (not supported: this node will stop before that block)"
         in capsys.readouterr().out
     )
     assert ask("cancel", "alice") == 0

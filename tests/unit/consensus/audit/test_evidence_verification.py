@@ -81,7 +81,7 @@ def test_cutting_or_lengthening_the_file_is_noticed() -> None:
 def test_other_files_are_refused_by_name() -> None:
     with pytest.raises(DecodeError, match="proof file"):
         Evidence.decode(FILES[0])
-    with pytest.raises(DecodeError, match="version: expected 1 to 3, got 9"):
+    with pytest.raises(DecodeError, match="version: expected 1 to 4, got 9"):
         Evidence.decode(MAGIC + b"\x00\x09" + evidence_bytes()[10:])
     with pytest.raises(DecodeError, match="at most"):
         Evidence.decode(bytes(MAX_EVIDENCE_BYTES + 1))
@@ -133,7 +133,7 @@ def test_a_header_without_work_is_refused() -> None:
     assert refusal_of_anchor(good, unpaid).startswith("work: expected below the target")
     easier = target_to_bits((1 << 256) - 1)
     assert "at most" in refusal_of_anchor(good, solve(replace(header, bits=easier)))
-    assert refusal_of_anchor(good, replace(header, version=3)).startswith("header version")
+    assert refusal_of_anchor(good, replace(header, version=4)).startswith("header version")
 
 
 def refusal_of_anchor(good: Evidence, header: Header) -> str:

@@ -26,7 +26,7 @@ def registered_pixels(registered: Registered, record: int) -> bytes:
     return registered.batch.decode_payload().records[record].pixel_hash
 
 
-@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("version", [1, 2, 3])
 def test_files_made_from_parts_are_those_that_are_collected_whole(version: int) -> None:
     registered = register(FILES, genesis=make_genesis(version=version))
     files = ProofFiles(LinkProver(), BatchCache())
@@ -45,7 +45,7 @@ def test_files_made_from_parts_are_those_that_are_collected_whole(version: int) 
     check_all(registered, files)
 
 
-@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("version", [1, 2, 3])
 def test_only_files_whose_parts_are_made_are_at_hand(version: int) -> None:
     registered = register(FILES, genesis=make_genesis(version=version))
     files = ProofFiles(LinkProver(), BatchCache())

@@ -1,0 +1,76 @@
+"""Checks and submits the administrators' proposals and approvals, for the commands that sign several at once."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from ..common.output import columns, emit, say
+from ..errors import ExitCode, UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from ...consensus.payloads import RoleApproval, RoleProposal
+    from ...node.client.administering.decisions import Decision
+    from ..common.submit_statement import Signing
+
+
+def warn(warnings: Iterable[str]) -> None:
+    """Print each distinct warning on stderr."""
+    for text in dict.fromkeys(warnings):
+        say(f"warning: {text}")
+
+
+def checked(payload: RoleProposal) -> RoleProposal:
+    """Check a proposal before it is signed, and return it. Raises UsageError if its fields are inconsistent.
+
+    The check encodes and decodes the proposal, because the decoder enforces the protocol's rules.
+    """
+    from ...consensus.base.errors import DecodeError
+
+    try:
+        return type(payload).decode(payload.encode())
+    except DecodeError as error:
+        raise UsageError(error.what, expected=error.expected, got=error.got) from error
+
+
+def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleApproval]]) -> int:
+    """Submit each (description, payload), print how the decisions stand, and return the exit code."""
+    from ...node.client.administering.decisions import submit_decisions
+
+    if not steps:
+        emit({"decisions": []}, as_json=signing.as_json, lines=["Nothing is left to do."])
+        return ExitCode.OK
+    author, payloads = signing.author(), [payload for _, payload in steps]
+    decisions = signing.ask(
+        lambda client: submit_decisions(client, author, payloads, wait=signing.wait, timeout_seconds=signing.timeout)
+    )
+    results = [(what, item) for (what, _), item in zip(steps, decisions, strict=True)]
+    rows = [
+        ((item.proposal or b"").hex(), what, "failed" if item.failure else str(item.approvals or "submitted"))
+        for what, item in results
+    ]
+    content = {"decisions": [_as_json(what, item) for what, item in results]}
+    emit(content, as_json=signing.as_json, lines=columns(("PROPOSAL", "STEP", "DECISION"), rows))
+    waiting = [
+        item.proposal.hex()
+        for item in decisions
+        if item.proposal and item.approvals and item.approvals.count < item.approvals.quorum
+    ]
+    if waiting:
+        say(f"Other administrators now run: facechain role approve {' '.join(waiting)}")
+    for what, item in results:
+        if item.failure:
+            say(f"error: could not {what}: {item.failure}")
+    return ExitCode.REFUSED if any(item.failure for item in decisions) else ExitCode.OK
+
+
+def _as_json(what: str, item: Decision) -> dict[str, Any]:
+    return {
+        "id": None if item.proposal is None else item.proposal.hex(),
+        "step": what,
+        "approvals": None if item.approvals is None else item.approvals.count,
+        "quorum": None if item.approvals is None else item.approvals.quorum,
+        "in_force": item.approvals is not None and item.approvals.in_force,
+        "error": item.failure or None,
+    }

@@ -1,0 +1,193 @@
+"""The commands that recover from a stolen key: `role revoke-stolen`, `role trace` and `reinstate`."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from ..common.key_files_and_passphrases import public_key
+from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from ..common.output import columns, emit
+from ..common.submit_statement import Signing, read_target, statement_options
+from ..errors import ExitCode, UsageError
+from ..help_pages import USUAL, SectionedCommand
+from .decisions import checked, submit_all, warn
+
+if TYPE_CHECKING:
+    from ...consensus.reinstatement import Target
+    from ...node.client.administering.stolen_key import SuspectStatement, Theft
+    from ...node.client.base.responses import RoleHolding
+    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from ...node.settings.data_dir import DataDir
+
+_IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
+
+_suspect_since_option = click.option(
+    "--suspect-since",
+    type=click.IntRange(min=0),
+    required=True,
+    metavar="HEIGHT",
+    help="First block at which the thief may have had the key.",
+)
+_note_option = click.option("--note", default="", help="Reason for the change. It is public on the chain.")
+
+
+@click.command(
+    "revoke-stolen", epilog=examples("facechain role revoke-stolen 6f1c…9a --suspect-since 1200 --key alice --wait 1")
+)
+@click.argument("subject")
+@_suspect_since_option
+@_note_option
+@statement_options
+def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signing) -> int:
+    """Propose to revoke every role of a stolen key and of its successors.
+
+    SUBJECT is the stolen key. Its successors are the keys to which it was rotated since that height. What all
+    of them registered since then becomes disputed, and their attestations no longer count. If another
+    administrator has proposed the same, the command approves that. Repeat it until nothing is left to do.
+    """
+    from ...node.client.administering.role_checks import check_stolen_roles
+
+    theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
+    proposals = [checked(item) for item in theft.revocations(note)]
+    warn(signing.ask(lambda client: check_stolen_roles(client, proposals)))
+    return submit_all(signing, [(f"revoke {item.role.label} {item.subject.hex()[:16]}", item) for item in proposals])
+
+
+@click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
+@click.argument("subject")
+@_suspect_since_option
+@api_option
+@data_dir_option
+@json_option
+def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_json: bool) -> None:
+    """List the roles of a stolen key and its successors, and all that they signed.
+
+    SUBJECT is the stolen key. Each withdrawal is shown with its target, as `facechain reinstate` takes it.
+    """
+    theft = _trace(subject, suspect_since, api, data_dir)
+    roles = [(entry.key.hex(), entry.role, _role_status(theft, entry)) for entry in theft.roles]
+    rows = [(str(item.height), item.author.hex()[:16], item.kind, _summary(theft, item)) for item in theft.statements]
+    content = {
+        "suspect_since": theft.since,
+        "keys": [key.hex() for key in theft.keys],
+        "roles": [
+            {"key": entry.key.hex(), "role": entry.role, "held": entry.held, "suspect_since": entry.suspect_since}
+            for entry in theft.roles
+        ],
+        "statements": [item.content for item in theft.statements],
+        "to_reinstate": [str(target) for target in theft.wrongly_withdrawn()],
+    }
+    signed = columns(("BLOCK", "KEY", "KIND", "ABOUT"), rows) if rows else [f"Nothing was signed since block {theft.since}."]
+    emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
+
+
+@click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--note", "--dry-run", "--key", "--wait"],
+        "After a key was stolen": ["--withdrawn-by", "--suspect-since", "--except"],
+        "Node": ["--api", "--timeout", "--passphrase-file"],
+    },
+    epilog=examples(
+        "facechain reinstate image.png 9d3e…01 --note 'withdrawn by mistake' --key alice",
+        "facechain reinstate --withdrawn-by 6f1c…9a --suspect-since 1200 --key alice --wait 1",
+    ),
+)
+@click.argument("targets", metavar="[TARGET]...", nargs=-1)
+@click.option(
+    "--withdrawn-by", metavar="KEY", help="Everything that only this stolen key and its successors have withdrawn."
+)
+@click.option(
+    "--suspect-since",
+    type=click.IntRange(min=0),
+    metavar="HEIGHT",
+    help="With --withdrawn-by: first block at which the thief may have had the key.",
+)
+@click.option(
+    "--except", "excepted", cls=LongNameOption, multiple=True, metavar="TARGET", help="Leave this withdrawn. Repeatable."
+)
+@_note_option
+@click.option("--dry-run", is_flag=True, help="List the targets, and propose nothing.")
+@statement_options
+def reinstate(
+    *,
+    targets: tuple[str, ...],
+    withdrawn_by: str | None,
+    suspect_since: int | None,
+    excepted: tuple[str, ...],
+    note: str,
+    dry_run: bool,
+    signing: Signing,
+) -> int:
+    """Propose to undo withdrawals of images, batches or stages.
+
+    TARGET is an image file, its hash, the id of a batch or stage, or BATCH:N for image number N of a batch.
+    A quorum of administrators must agree with `facechain role approve`. A target that is withdrawn again
+    meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
+    """
+    from ...consensus.reinstatement import split_targets
+    from ...node.client.administering.reinstating import check_can_reinstate, choose_targets, draft_reinstatements
+
+    if (withdrawn_by is None) != (suspect_since is None) or not (targets or withdrawn_by):
+        raise UsageError("give a TARGET, or --withdrawn-by together with --suspect-since")
+    named, left_out, found = list(map(_read_target, targets)), list(map(_read_target, excepted)), []
+    if not dry_run:
+        signing.ask(check_can_reinstate)
+    if withdrawn_by is not None and suspect_since is not None:
+        theft = _trace(withdrawn_by, suspect_since, signing.api, signing.data_dir)
+        found = theft.wrongly_withdrawn()
+        if theft.revocations():
+            warn(["not every role of this key is revoked as stolen; run `facechain role revoke-stolen`"])
+    chosen = signing.ask(lambda client: choose_targets(client, named, found=found, excepted=left_out))
+    if dry_run:
+        emit({"targets": list(map(str, chosen))}, as_json=signing.as_json, lines=map(str, chosen))
+        return ExitCode.OK
+    proposals = signing.ask(lambda client: draft_reinstatements(client, chosen, note))
+    return submit_all(
+        signing, [(describe_reinstatement(len(split_targets(item.targets or b""))), checked(item)) for item in proposals]
+    )
+
+
+def describe_reinstatement(count: int) -> str:
+    """Return what a proposal with `count` targets asks for."""
+    return f"reinstate {count:,} {'target' if count == 1 else 'targets'}"
+
+
+def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:
+    from ...node.client.administering.stolen_key import trace_theft
+    from ...node.client.base.api_tokens import ask_node
+
+    key = public_key(data_dir, subject)
+    return ask_node(api, data_dir, lambda client: trace_theft(client, key, since))
+
+
+def _read_target(text: str) -> Target | WithdrawalTarget:
+    from ...consensus.reinstatement import Target
+
+    found = _IMAGE_OF_BATCH.fullmatch(text)
+    return read_target(text) if found is None else Target(statement=bytes.fromhex(found[1]), record=int(found[2]))
+
+
+def _role_status(theft: Theft, entry: RoleHolding) -> str:
+    if theft.is_revoked(entry):
+        return f"revoked, disputed from {entry.suspect_since}"
+    return "STILL HELD" if entry.held else f"ended, but NOT DISPUTED from {theft.since}"
+
+
+def _summary(theft: Theft, item: SuspectStatement) -> str:
+    payload = item.payload.content
+    if item.target is not None:
+        status = "withdrawn" if item.withdrawn_by else "reinstated"
+        if theft.is_rightly_withdrawn(item):
+            status = "also withdrawn by another key or before the theft"
+        return f"{item.target} ({status}), reason: {payload['reason']}"
+    details = [
+        f"{name.replace('_', ' ')} {value}"
+        for name, value in payload.items()
+        if isinstance(value, str | int) and value != ""
+    ]
+    is_referred_to = item.kind in {"image-batch", "stage", "role-proposal"}
+    return ", ".join([item.id.hex(), *details] if is_referred_to else details)

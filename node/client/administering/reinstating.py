@@ -1,0 +1,89 @@
+"""Works out what an administrator wants to reinstate, and builds the proposals for it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.payloads import RoleProposal
+from ....consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
+from ....consensus.upgrade import has_v3_rules
+from ..base.errors import RefusedError, UsageError
+from ..base.responses import Fields
+from ..submitting.withdrawal_targets import WithdrawalTarget, claims_of
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+
+_OTHER_BYTES: Final = 1_024
+"""Room in a proposal's statement for its header, its signature and the longest note."""
+
+
+async def check_can_reinstate(client: NodeApi) -> None:
+    """Raise RefusedError unless the next block has protocol version 3 or a later one."""
+    upgrades = await client.upgrades()
+    if has_v3_rules(upgrades.block_version):
+        return
+    advice = "schedule it with `facechain network upgrade propose --version 3`; earlier withdrawals can then be undone"
+    if upgrades.scheduled is not None and has_v3_rules(upgrades.scheduled[0]):
+        advice = f"it is scheduled, so wait for block {upgrades.scheduled[1]}"
+    raise RefusedError(
+        f"reinstating needs protocol version 3, and the network is at version {upgrades.block_version}", advice=advice
+    )
+
+
+async def choose_targets(
+    client: NodeApi,
+    named: Sequence[Target | WithdrawalTarget],
+    *,
+    found: Sequence[Target] = (),
+    excepted: Sequence[Target | WithdrawalTarget] = (),
+) -> list[Target]:
+    """Return the targets that the user `named` and those `found` by a search, without the `excepted` ones.
+
+    For an image with several registrations, the oldest withdrawn one is meant.
+
+    Raises:
+        RefusedError: a named or excepted target is not withdrawn.
+        UsageError: an exception matches no target.
+    """
+    chosen = dict.fromkeys([*found, *[(await _withdrawn(client, item))[0] for item in named]])
+    left_out: set[Target] = set()
+    for item in excepted:
+        matches = await _withdrawn(client, item)
+        if chosen.keys().isdisjoint(matches):
+            raise UsageError(f"{matches[0]} cannot be excepted, because it is not among the targets")
+        left_out.update(matches)
+    return [target for target in chosen if target not in left_out]
+
+
+async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note: str) -> list[RoleProposal]:
+    """Return as few proposals for `targets` as the network's size limit for statements allows."""
+    size = min(MAX_TARGETS, ((await client.params()).max_statement_bytes - _OTHER_BYTES) // TARGET_BYTES)
+    return [RoleProposal.reinstating(targets[start : start + size], note) for start in range(0, len(targets), size)]
+
+
+async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[Target]:
+    if isinstance(named, Target):
+        candidates = [named]
+    else:
+        candidates = [Target(statement=item.batch, record=item.record) for item in await claims_of(client, named)]
+        candidates = candidates or [Target(statement=named.digest)]
+    if found := [target for target in candidates if await _is_withdrawn(client, target)]:
+        return found
+    first = candidates[0]
+    if await _is_withdrawn(client, Target(statement=first.statement)):
+        raise RefusedError(
+            f"image {first.record} is withdrawn only with its whole batch {first.statement.hex()}",
+            advice="reinstate that batch, after running `facechain retract` on the images that should stay withdrawn",
+        )
+    raise RefusedError(
+        f"{first} is not withdrawn itself",
+        advice="`facechain audit` shows whether an image, its batch or one of its stages is withdrawn",
+    )
+
+
+async def _is_withdrawn(client: NodeApi, target: Target) -> bool:
+    query = None if target.record is None else {"record": str(target.record)}
+    answer = await client.get(f"/v1/statements/{target.statement.hex()}/withdrawals", query)
+    return bool(Fields.of("withdrawals", answer).items("withdrawals"))

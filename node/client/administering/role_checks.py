@@ -1,0 +1,197 @@
+"""Checks a change of roles before it is signed, for consequences that the consensus rules allow but nobody intends.
+
+The functions return warnings as sentences, and raise RefusedError where the harm would be hard to undo.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ....consensus.enums_and_permissions import Role, RoleAction
+from ....consensus.upgrade import has_v3_rules
+from ..base.errors import NotFoundError, RefusedError
+from ..submitting.key_rotation_lookup import successors
+from .proof_reach import LIMIT_ADVICE, limit_warning
+from .stolen_key import roles_of, roles_since
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from ....consensus.payloads import RoleProposal
+    from ..base.checkpoint_status import Checkpoints
+    from ..base.low_level_client import NodeApi
+    from ..base.responses import Proposal
+
+
+def equal_open_proposal(proposals: Iterable[Proposal], payload: RoleProposal) -> Proposal | None:
+    """Return an open proposal for the same grant or revocation that no decision has overtaken, if there is one."""
+    same = [item for item in proposals if (item.role, item.subject) == (payload.role.label, payload.subject)]
+    wanted = payload.action.label, payload.suspect_since
+    equal = (item for item in same if item.is_open and (item.action, item.suspect_since) == wanted)
+    return next((item for item in equal if payload.changes_role and not _later_decision(same, item)), None)
+
+
+async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
+    """Return the warnings about a grant or revocation that is about to be proposed."""
+    warnings = await _consequences(
+        client, payload.action.label, payload.role.label, payload.subject, payload.suspect_since
+    )
+    if equal := equal_open_proposal((await client.proposals()).entries, payload):
+        warnings.append(
+            f"proposal {equal.id.hex()} is open and asks for the same; approvals of the two do not add up, "
+            "so approve that one"
+        )
+    return warnings
+
+
+async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
+    """Return the warnings about approving a proposal. Raise RefusedError if that would undo a later decision."""
+    proposals = (await client.proposals()).entries
+    asked = next((item for item in proposals if item.id == proposal and item.is_open), None)
+    if asked is None or asked.action not in {RoleAction.GRANT.label, RoleAction.REVOKE.label}:
+        return []
+    warnings = await _consequences(client, asked.action, asked.role, asked.subject, asked.suspect_since)
+    if later := _later_decision(proposals, asked):
+        overtaken = (
+            f"this proposal from block {asked.height} is older than the decision in block {later.effective_height} "
+            f"to {later.action} the role {later.role} of key {later.subject.hex()}"
+        )
+        if later.action == asked.action:
+            warnings.append(overtaken)
+        elif later.effective_height != asked.height or not await _has_v3_rules(client):  # then the node decides
+            raise RefusedError(f"{overtaken}, and would undo it", advice="if that is intended, propose it again")
+    return warnings
+
+
+async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[str]:
+    """Return the warnings about revoking all roles of a stolen key and its successors."""
+    warnings = []
+    for item in revocations:
+        warnings += await _spare_grants(client, item.role.label, item.subject)
+        warnings += await _effect_on_proofs(client, item.role.label, item.subject, is_revocation=True)
+    return warnings
+
+
+async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[str]:
+    """Return the warnings about rotating `key`.
+
+    Raises:
+        RefusedError: without `force`, if auditors could no longer follow the administrators afterwards.
+    """
+    checkpoints = await _checkpoints(client)
+    if checkpoints is None or key not in checkpoints.administrators:
+        return []
+    text, is_harmful = _departure(checkpoints, key)
+    if is_harmful and not force:
+        raise RefusedError(
+            text,
+            advice="first get the votes that `facechain checkpoint show` lists as missing; or grant the role to the "
+            "new key, wait for a checkpoint, and revoke the old one; --force rotates anyway",
+        )
+    return [text, *_link_limit(checkpoints)]
+
+
+def _later_decision(proposals: Iterable[Proposal], asked: Proposal) -> Proposal | None:
+    later = (
+        item
+        for item in proposals
+        if (item.role, item.subject) == (asked.role, asked.subject) and (item.effective_height or 0) >= asked.height
+    )
+    return max(later, key=lambda item: item.effective_height or 0, default=None)
+
+
+async def _has_v3_rules(client: NodeApi) -> bool:
+    return has_v3_rules((await client.upgrades()).block_version)
+
+
+async def _consequences(client: NodeApi, action: str, role: str, key: bytes, since: int | None) -> list[str]:
+    is_revocation = action == RoleAction.REVOKE.label
+    suspect = {item.role: item.suspect_since for item in await roles_of(client, key) if item.suspect_since is not None}
+    warnings = []
+    if is_revocation:
+        warnings += await _lifted_dispute(client, suspect.get(role), since)
+        warnings += await _roles_left(client, role, key, since)
+        warnings += await _spare_grants(client, role, key)
+    elif suspect:
+        warnings.append(
+            f"this key is disputed from height {min(suspect.values())} on, and a grant does not change that; "
+            "grant the role to a new key"
+        )
+    return warnings + await _effect_on_proofs(client, role, key, is_revocation=is_revocation)
+
+
+async def _effect_on_proofs(client: NodeApi, role: str, key: bytes, *, is_revocation: bool) -> list[str]:
+    if role != Role.ADMIN.label or (checkpoints := await _checkpoints(client)) is None:
+        return []
+    text, is_harmful = _departure(checkpoints, key)
+    is_leaving = is_revocation and key in checkpoints.administrators
+    return [*([text] if is_leaving and is_harmful else []), *_link_limit(checkpoints)]
+
+
+async def _lifted_dispute(client: NodeApi, before: int | None, since: int | None) -> list[str]:
+    if before is None or (await _has_v3_rules(client) if since is None else since <= before):
+        return []
+    images = "all its images" if since is None else f"its images below height {since}"
+    text = (
+        f"this key is disputed from height {before} on, and this revocation lifts the dispute of {images}; "
+        f"to keep it, propose the revocation with --suspect-since {before}"
+    )
+    return [text]
+
+
+async def _spare_grants(client: NodeApi, role: str, key: bytes) -> list[str]:
+    if await _has_v3_rules(client):
+        return []
+    return [
+        f"proposal {item.id.hex()} to grant this role stays open, and approving it would undo the revocation; "
+        "protocol version 3 voids such proposals"
+        for item in (await client.proposals()).entries
+        if item.is_open and (item.action, item.role, item.subject) == (RoleAction.GRANT.label, role, key)
+    ]
+
+
+async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None) -> list[str]:
+    """Warn of the roles that a revocation does not reach, unless other proposals are about to revoke them."""
+    entries = [entry for item in (key, *await successors(client, key)) for entry in await roles_of(client, item)]
+    if since is None:
+        entries = [entry for entry in entries if entry.held and entry.role == role]
+    else:
+        entries = [entry for entry in roles_since(entries, since) if entry.held or entry.suspect_since is None]
+    proposals = (await client.proposals()).entries
+    covered = {(item.role, item.subject) for item in proposals if item.is_open and item.action == RoleAction.REVOKE.label}
+    left = [
+        f"{entry.role} of " + ("the same key" if entry.key == key else f"its successor {entry.key.hex()}")
+        for entry in entries
+        if (entry.role, entry.key) not in {(role, key), *covered}
+    ]
+    command = f"facechain role revoke-stolen {key.hex()} --suspect-since {'HEIGHT' if since is None else since}"
+    text = f"this revocation does not reach the role {', or '.join(left)}; if the key was stolen, run: {command}"
+    return [text] if left else []
+
+
+async def _checkpoints(client: NodeApi) -> Checkpoints | None:
+    try:
+        return await client.checkpoints()
+    except NotFoundError:  # release 0.1.0 lacks this route
+        return None
+
+
+def _departure(checkpoints: Checkpoints, key: bytes) -> tuple[str, bool]:
+    """Describe what auditors need once the administrator `key` is gone, and return whether they cannot get it."""
+    known = checkpoints.links or checkpoints
+    remaining = (known.administrators & checkpoints.administrators) - {key}
+    if len(remaining) < known.quorum:
+        return (
+            "without this key, no new proof file would verify on other machines: of the administrators whom "
+            f"auditors know, {known.quorum} must vote for a checkpoint, and {len(remaining)} would be left"
+        ), True
+    keys = ", ".join(sorted(item.hex()[:16] for item in remaining))
+    return (
+        f"new proof files verify on other machines only after {known.quorum} of the administrators {keys} have voted "
+        "for the next checkpoint; the new key's vote does not count for that, so check with `facechain doctor`"
+    ), False
+
+
+def _link_limit(checkpoints: Checkpoints) -> list[str]:
+    text = limit_warning(checkpoints)
+    return [f"{text}; {LIMIT_ADVICE}"] if text else []

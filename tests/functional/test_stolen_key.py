@@ -1,0 +1,245 @@
+"""The manual's procedures for a stolen key and for a change of administrators, through the commands."""
+
+import asyncio
+from contextlib import ExitStack
+from urllib.error import HTTPError
+
+import pytest
+
+from facechain.cli.operate.doctor import _examine_proofs_and_protocol
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.reinstatement import WHOLE, Target
+from facechain.node.api.views import signed_statements
+from facechain.node.client.administering import proof_reach, reinstating
+from facechain.node.client.auditing.registered_batch import read_registered_batch
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.proofs import checkpoint_chain, evidence_collector
+from facechain.node.store.schema import Table
+from support.governance import ALICE, BOB, CAROL, LAB, NEW, NEWER, governance
+from support.pictures import make_picture
+from support.statements import grant, rotation, withdraw
+from support.submitting import images
+
+VERIFIED = ("verified", "verified")
+
+
+@pytest.fixture
+def start(monkeypatch, tmp_path, capsys):
+    with ExitStack() as stack:
+        yield lambda **genesis: stack.enter_context(governance(monkeypatch, tmp_path, capsys, **genesis))
+
+
+def ask(net, action):
+    async def call():
+        async with NodeApi(net.node.url) as client:
+            return await action(client)
+
+    return asyncio.run(call())
+
+
+def doctor(net):
+    return {item.name: item for item in ask(net, _examine_proofs_and_protocol)}
+
+
+def test_image_withdrawn_by_a_thief_is_verified_after_upgrade_and_reinstatement(start, tmp_path):
+    net, image = start(version=2), "honest/00000000.png"
+    images(tmp_path / "honest", 2)
+    net.json("submit --batch honest --key lab --wait 1")
+    since = net.height + 1
+    for name in (image, "honest/00000001.png"):
+        net.json(f"retract {name} --reason stolen --key lab --wait 1")
+    net.json("erase honest/00000001.png --key lab --wait 1")
+    net.decide(f"role revoke-stolen lab --suspect-since {since}")
+    net.decide("role propose --grant submitter new")
+    assert net.result(f"audit {image}") == "withdrawn"
+    reinstate = f"reinstate --withdrawn-by lab --suspect-since {since}"
+    code, text = net.run(f"{reinstate} --key alice")
+    assert (code, "needs protocol version 3" in text) == (5, True)
+    assert "--version 3" in doctor(net)["protocol"].cure
+    net.upgrade()
+    (proposal,) = net.decide(reinstate)
+    net.checkpoint()
+
+    assert net.audit_and_verify(image) == net.audit_and_verify("honest/00000001.png") == VERIFIED
+    for line in (f"audit {image}", f"detect {image}", "verify honest/00000001.png saved.fcproof"):
+        assert "reinstated the image" in " ".join(net.run(line)[1].split()), line
+    assert "reinstated the image" in net.page(f"image/{make_picture(0).pixel_hash.hex()}")
+    assert "image 1 of" in net.page(f"statement/{proposal}")
+    assert "PNG" in net.page(f"v1/objects/{make_picture(0).file_hash.hex()}")
+    with pytest.raises(HTTPError) as erased:
+        net.page(f"v1/objects/{make_picture(1).file_hash.hex()}")
+    erased.value.close()
+    assert doctor(net)["protocol"].state == "good"
+    assert net.decide(reinstate) == []
+    net.json(f"retract {image} --reason rightly --key carol --wait 1")
+    assert net.audit_and_verify(image) == ("withdrawn", "withdrawn")
+
+
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_revocation_reaches_every_role_of_every_successor(start, version, monkeypatch):
+    monkeypatch.setattr(signed_statements, "SEARCHED_BLOCKS_MAX", 3)
+    monkeypatch.setattr(signed_statements, "LISTED_MAX", 1)
+    net = start(version=version, submitters=(CAROL,))
+    net.put(CAROL, rotation(CAROL, NEW, net.node.genesis.network_id))
+    forged = net.register(NEW, 1)
+    net.put(NEW, rotation(NEW, NEWER, net.node.genesis.network_id))
+    text = net.run("role propose --revoke submitter carol --suspect-since 1 --key alice")[1]
+    assert f"admin of its successor {NEWER.public.hex()}" in text
+    text = net.run("role trace carol --suspect-since 1")[1]
+    assert (text.count("STILL HELD"), text.count(forged.id.hex()), text.count("key-rotate")) == (2, 1, 2)
+    for name in ("alice", "alice", "bob"):
+        decisions = net.json(f"role revoke-stolen carol --suspect-since 1 --key {name} --wait 1")["decisions"]
+        assert [item["in_force"] for item in decisions] == [name == "bob"] * 6
+    assert len(net.get("proposals")["proposals"]) == 6
+    assert net.decide("role revoke-stolen carol --suspect-since 1") == []
+    assert net.result("audit 1.png") == "disputed"
+
+
+def test_refused_revocation_does_not_stop_the_others(start):
+    net = start(version=3, administrators=(ALICE,), submitters=(ALICE,), quorum=1)
+    decisions = net.json("role revoke-stolen alice --suspect-since 1 --key alice --wait 1", code=5)[
+        "decisions"
+    ]
+    assert [(item["in_force"], "last-admin" in str(item["error"])) for item in decisions] == [
+        (True, False),
+        (False, True),
+    ]
+    assert net.run("role trace new --suspect-since 1")[0] == 1
+    assert "in the future" in net.run("role trace alice --suspect-since 99")[1]
+
+
+def test_administrators_choose_what_to_reinstate(start, monkeypatch):
+    monkeypatch.setattr(reinstating, "MAX_TARGETS", 1)
+    net = start(version=3)
+    batch, whole = net.register(LAB, 0, 1, 2, 3, 4).id, net.register(LAB, 5).id
+    net.put(LAB, withdraw(Target(statement=batch, record=1)))
+    since = net.height + 1
+    for record in (0, 1, 2, 3, 4, WHOLE):
+        net.put(LAB, withdraw(Target(statement=batch, record=record)))
+    net.put(CAROL, withdraw(Target(statement=batch, record=2)))
+    net.put(CAROL, withdraw(Target(statement=whole)))
+    stolen = f"reinstate --withdrawn-by lab --suspect-since {since}"
+    assert net.json(f"{stolen} --dry-run --key alice")["targets"] == [f"{batch.hex()}:{n}" for n in (0, 3, 4)]
+    assert len(net.decide(f"{stolen} --except 3.png")) == 2
+    net.checkpoint()
+    read = ask(net, lambda client: read_registered_batch(client, batch, trusted=net.node.genesis.network_id))
+    assert ([item.index for item in read.images() if item.is_withdrawn], read.reasons) == ([1, 2, 3], ())
+    for arguments, message in (
+        ("0.png", "not withdrawn"),
+        ("5.png", "only with its whole batch"),
+        ("ab" * 32, "not a batch or stage"),
+        ("1.png --except 2.png", "not among the targets"),
+        ("--withdrawn-by lab", "--suspect-since"),
+    ):
+        code, text = net.run(f"reinstate {arguments} --key alice")
+        assert code
+        assert message in text
+    net.decide(f"reinstate 1.png {batch.hex()}:2 {whole.hex()}")
+    assert [n for n in range(6) if net.result(f"audit {n}.png") != "verified"] == [3]
+
+
+@pytest.mark.parametrize("version, result", [(2, "verified"), (3, "disputed")])
+def test_second_revocation_keeps_the_dispute_or_warns(start, version, result):
+    net = start(version=version)
+    net.register(LAB, 1)
+    net.decide("role propose --revoke submitter lab --suspect-since 1")
+    proposed = net.run("role propose --revoke submitter lab --key alice")[1]
+    approved = net.run(f"role approve {net.get('proposals')['proposals'][0]['id']} --key bob")[1]
+    assert ["lifts the dispute" in text for text in (proposed, approved)] == [version == 2] * 2
+    assert net.result("audit 1.png") == result
+
+
+@pytest.mark.parametrize("version", [2, 3])
+def test_spare_grant_cannot_be_approved_after_a_revocation(start, version):
+    net = start(version=version)
+    spare = net.put(BOB, grant(Role.SUBMITTER, NEW)).id.hex()
+    assert f"proposal {spare} is open" in net.run("role propose --grant submitter new --key alice")[1]
+    net.decide("role propose --grant submitter new")
+    net.decide("role propose --revoke submitter new")
+    code, text = net.run(f"role approve {spare} --key carol")
+    assert (code, ("would undo it" if version == 2 else "voided") in text) == (5, True)
+    assert (spare in net.run("role list")[1]) is (version == 2)
+
+
+@pytest.mark.parametrize("is_old_node", [False, True])
+def test_proof_of_a_newly_disputed_image_is_never_verified(start, monkeypatch, is_old_node):
+    if is_old_node:
+        monkeypatch.setattr(evidence_collector, "_is_outdated", lambda *_: False)
+    net = start(version=2)
+    net.register(LAB, 1)
+    net.node.seal(14)
+    net.checkpoint()
+    net.decide("role revoke-stolen lab --suspect-since 1")
+    # Like a pruned node, this one can no longer prove its first headers.
+    net.node.node.chain.store.transact(lambda writer: writer.delete(Table.UNDO, net.node.block_hash(2)))
+    assert net.audit_and_verify("1.png") == ("disputed", "unvouched")
+    assert net.result("verify 1.png saved.fcproof") == "disputed"
+    assert "checkpoint create" in net.run("audit 1.png --proof saved.fcproof")[1]
+    net.checkpoint()
+    assert net.audit_and_verify("1.png") == ("disputed", "disputed")
+
+
+def test_returning_administrator_repairs_proofs_after_two_rotations(start):
+    net = start(version=2)
+    net.node.seal()
+    net.checkpoint()
+    code, text = net.run("key rotate new --key alice")
+    assert (code, "only after 2 of the administrators" in text) == (0, True)
+    net.node.seal()
+    net.checkpoint(NEW, BOB)
+    code, text = net.run("key rotate newer --key bob")
+    assert (code, "no new proof file would verify" in text) == (5, True)
+    net.json("key rotate newer --key bob --force")
+    net.checkpoint(NEW, NEWER)
+    net.register(LAB, 1)
+    net.checkpoint(NEW, NEWER)
+    assert net.audit_and_verify("1.png") == ("verified", "unvouched")
+    assert net.json("checkpoint show")["proof_height"] == 1
+    due = ask(net, NodeApi.checkpoints).due(CAROL.public, every=64, depth=0)
+    assert len(due) == 2
+    for height in due:
+        assert (
+            f"{CAROL.public.hex()[:16]} must run: facechain checkpoint create {height}"
+            in doctor(net)["proofs"].cure
+        )
+        net.json(f"checkpoint create {height} --key carol")
+    assert net.audit_and_verify("1.png") == VERIFIED
+    assert doctor(net)["proofs"].state == "good"
+
+
+def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
+    net = start(version=3, administrators=(ALICE,), quorum=1)
+    assert net.run("key rotate new --key alice")[0] == 5
+    net.json("key rotate new --key alice --force")
+    net.register(LAB, 1)
+    net.checkpoint(NEW)
+    assert "admin again and run: facechain checkpoint create 1" in doctor(net)["proofs"].cure
+    net.json("role propose --grant admin alice --key new")
+    net.json("checkpoint create 1 --key alice")
+    assert net.audit_and_verify("1.png") == VERIFIED
+
+
+def test_limit_of_links_is_announced_and_headers_lead_past_it(start, monkeypatch):
+    for module, name in (
+        (checkpoint_chain, "MAX_LINKS"),
+        (proof_reach, "MAX_LINKS"),
+        (proof_reach, "LINKS_WARNED"),
+    ):
+        monkeypatch.setattr(module, name, 1)
+    net = start(version=3)
+    net.json("key rotate new --key alice")
+    net.checkpoint(BOB, CAROL)
+    assert "1 of at most 1" in doctor(net)["proofs"].found
+    assert "1 of at most 1" in net.run("key rotate newer --key bob")[1]
+    net.register(LAB, 1)
+    net.checkpoint(NEW, CAROL)
+    assert "headers sync" in doctor(net)["proofs"].cure
+    assert net.audit_and_verify("1.png") == ("verified", "unvouched")
+    net.json("headers sync --out chain.fcheaders")
+    assert (
+        net.result("verify 1.png saved.fcproof --headers chain.fcheaders --data-dir stranger") == "verified"
+    )
+    net.put(NEW, grant(Role.ADMIN, ALICE))
+    net.json(f"role approve {net.get('proposals')['proposals'][0]['id']} --key carol")
+    net.checkpoint(ALICE, CAROL)
+    assert net.audit_and_verify("1.png") == VERIFIED
