@@ -57,6 +57,8 @@ def test_ray_address_names_the_cluster_unless_the_option_does(options, cluster, 
     "system, machine, python, has_wheel",
     [
         ("linux", "x86_64", "3.14", True),
+        ("linux", "x86_64", "3.15", False),
+        ("win32", "AMD64", "3.15", False),
         ("linux", "aarch64", "3.11", True),
         ("win32", "AMD64", "3.14", True),
         ("darwin", "arm64", "3.14", True),
