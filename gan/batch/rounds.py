@@ -11,12 +11,13 @@ node is not sent what it has. A kill and a passing failure are therefore handled
 from __future__ import annotations
 
 import errno
+import gc
 import re
 import shutil
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, Generic, TypeVar
@@ -28,7 +29,7 @@ from ...media.files.atomic_write import Durability, write_file
 from ...media.files.locks import file_lock
 from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
-from .folder import BATCH_FILE, RECORDS_FILE
+from .folder import BATCH_FILE, IMAGES, RECORDS_FILE
 from .imagestore import ImageStore
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, unfinished_folder
@@ -172,6 +173,8 @@ class ProducerNode(Generic[ReceiptT]):
                 due = self.clock() + self.every_seconds
                 yield self._round(number)
                 self._delete_old(number)
+                if number != self.batches:
+                    gc.collect()  # a round's charts are reference cycles, and the tuned collector seldom runs
 
     def _round(self, number: int) -> Round[ReceiptT]:
         began, out, receipt = self.clock(), self.folder.of_round(number), None
@@ -200,12 +203,19 @@ class ProducerNode(Generic[ReceiptT]):
         )
 
     def _make(self, out: Path) -> None:
+        if self.producer.mark is None or self.producer.store is None:
+            self._write(self.producer, out)
+        else:  # marking gives other files each time, so every failed try would leave its own in the store
+            self._write(replace(self.producer, store=None), out)
+            self.producer.store.put_all(file.read_bytes() for file in (out / IMAGES).glob("*.png"))
+
+    def _write(self, producer: BatchProducer, out: Path) -> None:
         if out.exists():
             discard_unfinished(out)
             return
         was_stopped = unfinished_folder(out).exists()
         try:
-            with self.producer.batch(out):
+            with producer.batch(out):
                 return
         except BatchFolderError as error:
             if not was_stopped or self._can_pass(error):
@@ -213,7 +223,7 @@ class ProducerNode(Generic[ReceiptT]):
             # Nothing of it has been registered, and a service must start after its options were changed.
             self.producer.on_message(f"starting the round again, because {error.message}")
         discard_unfinished(out)
-        with self.producer.batch(out):
+        with producer.batch(out):
             return
 
     def _delete_old(self, delivered: int) -> None:
