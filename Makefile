@@ -8,7 +8,7 @@
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
-#   KILLS=…      how often make check-store and check-service kill; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
+#   KILLS=…      how often make check-store, check-service and check-producer kill; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
 #   BENCH=…      the script of tests/bench that make bench runs, such as sync or mark; ARGS=… are its arguments
 #   IMAGES=…     faces of make check-marks
 #   NODES=…      nodes of make check-net; PERTURBATIONS=… what is done to them
@@ -21,7 +21,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -138,6 +138,9 @@ check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and 
 check-service: $(VENV)/.dev ## kill the workers of a generator service and their node KILLS times: each image is registered once
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_service.py --kills $(KILLS) --seed $(SEED)
 
+check-producer: $(VENV)/.dev ## kill a producer that keeps running, and its node, KILLS times: each batch is whole and registered once
+	@PYTHONPATH=tests $(BIN)/python tests/fault/check_producer.py --kills $(KILLS) --seed $(SEED)
+
 check-io: $(VENV)/.dev ## let system calls on a store fail and flip its bits (needs strace)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_io.py --per-call $(FAULTS) --seed $(SEED)
 
@@ -156,7 +159,7 @@ check-marks: $(VENV)/.dev ## mark and register IMAGES=100 faces, and get each re
 check-net: $(VENV)/.dev ## NODES=8 real nodes on hosts of their own through PERTURBATIONS=30 perturbations (needs root, iproute2, iptables)
 	@PYTHONPATH=tests $(BIN)/python tests/netns/check_net.py --nodes $(or $(NODES),8) --perturbations $(or $(PERTURBATIONS),30) --seed $(SEED)
 
-check-containers: $(VENV)/.dev ## build the validator image, and run the compose network through a submission and an audit (needs Docker, or root and buildah)
+check-containers: $(VENV)/.dev ## build and run the compose network, and prove one of its producer's faces at a validator (needs Docker, or root and buildah)
 	@[ -d $(SCHEMAS) ] || $(PIP) install --quiet $(PIP_ARGS) --target $(SCHEMAS) kubernetes-validate==1.37.0 >&2
 	@PYTHONPATH=$(CURDIR)/tests:$(CURDIR)/$(SCHEMAS) $(BIN)/python tests/containers/check_containers.py $(addprefix --engine ,$(ENGINE)) --pip-args='$(PIP_ARGS)' $(ARGS)
 
