@@ -9,6 +9,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.audit.model_terms import CELEBA_TERMS
 from facechain.node.client.submitting import produced_batch_checks
+from support.cluster_charts import skip_charts
 from support.commands import output
 from support.onnx_generators import write_generator
 
@@ -22,6 +23,7 @@ OWN = (*PRODUCE, "--generator", "g.onnx")
 @pytest.fixture(autouse=True)
 def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    skip_charts(monkeypatch)
     write_generator(Path("g.onnx"), side=16)
 
 

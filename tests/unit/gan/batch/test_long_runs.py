@@ -12,6 +12,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.gan.batch.engine import LocalEngine
 from facechain.gan.batch.unfinished_run import LOG_FILE, PIXELS_FILE, RUN_FILE, open_run
+from support.cluster_charts import skip_charts
 from support.commands import output
 from support.faces import made_faces, write_folder
 from support.onnx_generators import write_portraits
@@ -33,6 +34,7 @@ run(sys.argv[1:])
 @pytest.fixture(autouse=True)
 def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    skip_charts(monkeypatch)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
     write_portraits(Path("p.onnx"), side=16)
 

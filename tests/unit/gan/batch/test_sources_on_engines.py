@@ -17,6 +17,7 @@ from facechain.gan.batch.source import BatchSource
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import BUILT_IN, file_digest
 from facechain.gan.faces.training_framing import CROP_KEY
+from support.cluster_charts import skip_charts
 from support.commands import output
 from support.faces import made_faces, write_folder
 from support.onnx_generators import write_generator, write_portraits
@@ -32,6 +33,7 @@ COPIED = (1, 5, 9)
 @pytest.fixture(autouse=True)
 def _in_a_folder_with_generators(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    skip_charts(monkeypatch)
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
     monkeypatch.setitem(sys.modules, "ray", PretendedRay(CPU=2))
     write_generator(Path("g.onnx"), side=16)
