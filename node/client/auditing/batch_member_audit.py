@@ -6,14 +6,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ....consensus.audit.combine_registrations import Result, result_of
-from ....consensus.audit.evidence_verification import Status
+from ....consensus.audit.evidence_verification import Subject
 from ....consensus.audit.judgement import judgement_of
 from ....consensus.audit.revocation import Cause, Reason, Severity
+from ....consensus.audit.sibling_proofs import restate_checks
 from .audit import Audit, AuditedRegistration
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember
-    from ....consensus.audit.evidence_verification import Verdict
     from ....consensus.audit.judgement import JudgedClaim
     from ....consensus.image_records import Record
     from .image_reading import AuditedImage
@@ -42,7 +42,9 @@ def member_audit(
     """
     proven = own_claim(member, asked)
     own = proven or _listed_claim(member)
-    own = replace(own, verdict=_restated(own.verdict, member, image))
+    if own.story is not None:
+        subject = Subject(pixel_hash=member.record.pixel_hash) if image is None else image.subject
+        own = replace(own, verdict=restate_checks(own.verdict, own.story, subject))
     claims = [
         replace(item, verdict=own.verdict, judged=own) if item.judged is proven else item
         for item in (() if asked is None else asked.claims)
@@ -77,20 +79,3 @@ def _listed_claim(member: BatchMember) -> JudgedClaim:
         reasons=reasons,
         story=replace(member.part.provenance, record=member.record, record_index=member.index),
     )
-
-
-def _restated(verdict: Verdict, member: BatchMember, image: AuditedImage | None) -> Verdict:
-    """Return the checks of a proof, with those of the file, the pixels and the record stated for this image."""
-    file, pixels, position, *others = verdict.layers
-    known = member.record.file_hash.hex()
-    if image is not None:
-        file = replace(file, status=Status.PASSED, detail=f"SHA-256 {known}")
-        if image.file_hash != member.record.file_hash:
-            detail = f"another file: registered {known}, got {image.file_hash.hex()}"
-            file = replace(file, status=Status.DIFFERS, detail=detail)
-    if image is None or image.pixel_hash == member.record.pixel_hash:
-        pixels = replace(pixels, status=Status.PASSED, detail=f"pixel hash {member.record.pixel_hash.hex()}")
-    else:
-        pixels = replace(pixels, status=Status.SKIPPED, detail="no pixels given")
-    position = replace(position, detail=f"record {member.index} of {len(member.part.records)}")
-    return replace(verdict, layers=(file, pixels, position, *others))

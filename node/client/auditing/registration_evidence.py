@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.light_client import LightClient
     from ....consensus.audit.not_found_reliability import Search
     from ....consensus.audit.proof_file_format import Evidence
+    from ....consensus.audit.sibling_proofs import SharedProof
     from ....consensus.block import SealedHeader
     from ....consensus.params import Genesis
     from ..base.low_level_client import NodeApi
@@ -69,6 +70,7 @@ class PrefetchedVerifier:
         self._trusted = trusted
         self._keeper = keeper
         self._kept: TrustAnchors | None = None
+        self._shared: SharedProof | None = None
 
     def judge(
         self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
@@ -78,10 +80,16 @@ class PrefetchedVerifier:
         Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
         auditor's saved headers or checkpoint must be updated.
         """
-        from ....consensus.audit.judgement import Result, judge
+        from ....consensus.audit.evidence_verification import Subject
+        from ....consensus.audit.judgement import Result, judge, judgement_of
         from ....consensus.audit.proof_file_format import Evidence
+        from ....consensus.audit.sibling_proofs import SharedProof
         from ....consensus.base.errors import DecodeError
 
+        if self._shared is not None and len(evidence) == 1:
+            claim = self._shared.judge(evidence[0], subject or Subject(pixel_hash=digest))
+            if claim is not None:
+                return JudgedClaims(judgement=judgement_of((claim,), claim), proofs=evidence)
         try:
             claims = {proof: Evidence.decode(proof) for proof in evidence}
         except DecodeError:
@@ -93,6 +101,8 @@ class PrefetchedVerifier:
         has_news = self._keeper is not None and found.primary is not None and found.primary.seen != own.seen
         if has_news or found.result is Result.UNVOUCHED:
             return None
+        if len(evidence) == 1:
+            self._shared = SharedProof.of(claims[evidence[0]], found.claims[0]) or self._shared
         return JudgedClaims(judgement=found, proofs=tuple(claims))
 
     def _anchors(self, claims: Claims) -> TrustAnchors:

@@ -1,0 +1,109 @@
+"""Verifies the proofs of further images of a batch, once that of one image has passed all checks.
+
+Such proofs have the same bytes, except for the record and its counts, so only those need to be checked again. This
+shortcut never rejects: anything unusual is left to `judgement.judge`, which stays the definition.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final, Self
+
+from ..base import merkle
+from ..base.encoding import unpack
+from ..base.errors import ConsensusError
+from ..enums_and_permissions import Kind
+from ..image_records import Record
+from ..state import attested_key, withdrawn_key
+from .evidence_verification import Status, Subject, Verdict
+from .extract_provenance import Provenance
+from .judgement import JudgedClaim, Result
+from .proof_file_format import MAX_EVIDENCE_BYTES, Counts, Evidence, RecordProof
+from .state_proof import check_count
+
+_SHARED_KINDS: Final = frozenset({Kind.STAGE, Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL})
+"""The kinds of statement that mean the same for every image of a batch."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharedProof:
+    """A verified proof that says nothing about its own image but the record."""
+
+    evidence: Evidence
+    claim: JudgedClaim
+    provenance: Provenance
+    around_record: tuple[bytes, bytes]
+
+    @classmethod
+    def of(cls, evidence: Evidence, claim: JudgedClaim) -> Self | None:
+        """Keep a proof with its result `claim`. Return None if that result may not hold for other images."""
+        if claim.story is None or claim.result is not Result.VERIFIED or claim.reasons or evidence.later:
+            return None
+        if _has_counts(evidence.counts) or any(
+            item.statement.kind not in _SHARED_KINDS for item in evidence.statements
+        ):
+            return None
+        return cls(
+            evidence=evidence, claim=claim, provenance=claim.story, around_record=evidence.around_record()
+        )
+
+    def judge(self, proof: bytes, subject: Subject) -> JudgedClaim | None:
+        """Return what `judge_claim` gives for a proof file under the same trust anchors, or None if in doubt."""
+        before, after = self.around_record
+        if len(proof) > MAX_EVIDENCE_BYTES or not proof.startswith(before):
+            return None
+        own, found, counts = proof[len(before) :].partition(after)
+        if not found or bool(counts) != (self.evidence.counts is not None):
+            return None
+        header = self.provenance.header
+        try:
+            item = RecordProof.of(unpack(own, max_bytes=MAX_EVIDENCE_BYTES))
+            record = Record.decode(item.record)
+            if subject.pixel_hash != record.pixel_hash or (
+                counts and not self._are_absent(counts, item.index, record)
+            ):
+                return None
+            merkle.check_inclusion(
+                leaf=merkle.leaf_hash(item.record),
+                index=item.index,
+                size=header.record_count,
+                proof=item.path,
+                root=header.records_root,
+            )
+        except ConsensusError:
+            return None
+        story = replace(self.provenance, record=record, record_index=item.index)
+        return replace(self.claim, story=story, verdict=restate_checks(self.claim.verdict, story, subject))
+
+    def _are_absent(self, encoded: bytes, index: int, record: Record) -> bool:
+        counts = Counts.of(unpack(encoded, max_bytes=MAX_EVIDENCE_BYTES))
+        roots, batch = self.evidence.sub_roots, self.provenance.batch
+        check_count(roots, withdrawn_key(batch, index), counts.withdrawn)
+        check_count(roots, attested_key(batch, index, record.pixel_hash), counts.attested)
+        return not _has_counts(counts)
+
+
+def _has_counts(counts: Counts | None) -> bool:
+    return counts is not None and (counts.withdrawn.value, counts.attested.value) != (None, None)
+
+
+def restate_checks(verdict: Verdict, story: Provenance, subject: Subject) -> Verdict:
+    """Return the checks of a valid proof for another image of its batch, whose record the caller has verified.
+
+    `subject` must have that record's pixel hash or file hash.
+    """
+    file, pixels, position, *others = verdict.layers
+    record = story.record
+    if subject.file_hash is None:
+        file = replace(file, status=Status.SKIPPED, detail="no file given")
+    elif subject.file_hash == record.file_hash:
+        file = replace(file, status=Status.PASSED, detail=f"SHA-256 {record.file_hash.hex()}")
+    else:
+        detail = f"another file: registered {record.file_hash.hex()}, got {subject.file_hash.hex()}"
+        file = replace(file, status=Status.DIFFERS, detail=detail)
+    if subject.pixel_hash == record.pixel_hash:
+        pixels = replace(pixels, status=Status.PASSED, detail=f"pixel hash {record.pixel_hash.hex()}")
+    else:
+        pixels = replace(pixels, status=Status.SKIPPED, detail="no pixels given")
+    position = replace(position, detail=f"record {story.record_index} of {story.header.record_count}")
+    return replace(verdict, layers=(file, pixels, position, *others))
