@@ -64,7 +64,7 @@ EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
     {
         *("/audit", "/detect", "/v1/detect", "/v1/evidence", "/v1/look-ups"),
-        *("/v1/matches/byBinding", "/v1/matches/byContent"),
+        *("/v1/matches/byBinding", "/v1/matches/byContent", "/v1/objects/download"),
     }
 )
 """POST routes that change nothing, and therefore need only read access."""

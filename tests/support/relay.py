@@ -36,5 +36,5 @@ def refusal(status: int, code: str) -> web.Response:
 
 def as_release_0_5(path: str, body: bytes) -> bytes | web.Response:
     if path == "/v1/objects/download":
-        return refusal(405, "method-not-allowed")
+        return refusal(401, "token-required")
     return refusal(404, "no-such-path") if path.endswith(("/parts", "/withdrawals")) else body

@@ -339,7 +339,8 @@ class NodeApi(NodeSession):
     async def image_objects(self, digests: Sequence[bytes]) -> list[bytes]:
         """Download up to 256 image files by their file hashes, unverified. A file that the node lacks is empty.
 
-        The list may end early, but has at least one entry. Ask again for the rest.
+        The list may end early: ask again for the rest. It is empty if the request is refused, as by a node up to
+        release 0.5.0 or a proxy that allows only GET. Use `image_object` then.
         """
         from ...wire.length_prefixed_files import split_objects
 
@@ -347,15 +348,10 @@ class NodeApi(NodeSession):
             content = await self._request(
                 "POST", "/v1/objects/download", body=b"".join(digests), content_type=OCTETS, octets=True
             )
-        except (
-            NodeRefused,
-            NotFoundError,
-            NotANode,
-        ):  # release 0.5.0 or earlier, or a proxy that allows only GET
-            content = b""
+        except (RefusedError, NotFoundError, NotANode):
+            return []
         with _decoding("objects"):
-            files = split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
-        return files or [await self.image_object(digests[0]) or b""]
+            return split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""

@@ -51,10 +51,11 @@ async def gather_images(client: NodeApi, images: Sequence[BatchMember], files: I
 
 
 async def _download_held(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
-    while images:
-        sent = await client.image_objects([image.record.file_hash for image in images])
+    while images and (sent := await client.image_objects([image.record.file_hash for image in images])):
         await in_thread(files.add_downloads, images[: len(sent)], sent)
         images = images[len(sent) :]
+    if images:  # the node does not send files in bulk
+        await _download_each(client, files, images)
 
 
 async def _download_each(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
