@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import secrets
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ...consensus.base.hashing import HASH_BYTES, sha256, tagged_hash
+from ...consensus.base.hashing import sha256, tagged_hash
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, write_card
 from ...media.dataset.label_digest import HASHES_FILE, LabelHashes
 from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
-from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, write_metadata
+from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, METADATA_FILE, write_metadata
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
 from .folder import BatchFacts, EncodedImages
@@ -38,6 +37,7 @@ def write_data_set(
     training: StageRecord | None,
     source: AnyGenerator | ImageFolder,
     predicted: Mapping[str, Sequence[object]],
+    label_secret: Callable[[], bytes],
 ) -> BatchFacts:
     """Write the table and the card into a batch folder, and return `facts` with the digest of the labels.
 
@@ -74,12 +74,10 @@ def write_data_set(
     write_card(folder, card)
     if not (columns and options.public):
         return facts
-    # The same seed should give the same batch, and anybody can repeat a classifier's predictions. But a folder's
-    # labels are the author's own, so their salt must not follow from a seed that is published for watermarks.
-    secret = secrets.token_bytes(HASH_BYTES) if is_declared and facts.seed is not None else options.seed
-    hashes = LabelHashes.of(
-        rows(), list(columns), tagged_hash("facechain/label-salt/v1", secret, images_hash)
-    )
+    # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
+    table_hash = sha256((folder / METADATA_FILE).read_bytes())
+    salt = tagged_hash("facechain/label-salt/v1", label_secret(), images_hash, table_hash)
+    hashes = LabelHashes.of(rows(), list(columns), salt)
     (folder / HASHES_FILE).write_bytes(hashes.encode())
     return _with_digest(facts, hashes)
 

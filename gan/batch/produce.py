@@ -7,6 +7,7 @@ node is contacted. The caller submits the folder afterwards.
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, suppress
@@ -105,6 +106,7 @@ def produce(
     fit_clusters: FitClusters = lambda options, _: options,
     run: UnfinishedRun | None = None,
     keep_names: Callable[[Sequence[int]], str | None] = lambda _: None,
+    label_secret: Callable[[], bytes] = secrets.token_bytes,
 ) -> ProducedBatch:
     """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
@@ -114,6 +116,7 @@ def produce(
     hashed, so the same seed gives different files.
     `fit_clusters` may lower the number of clusters, once the number of images is known. The candidates are saved in
     `run`, and those that it already has are not generated again. `keep_names` gets the chosen indices.
+    `label_secret` returns the secret from which the salt of the labels is derived.
     """
     options = options.for_source(loaded)
     job = _Job(
@@ -125,6 +128,7 @@ def produce(
         store=store,
         on_progress=on_progress,
         watermarks=watermarks,
+        label_secret=label_secret,
     )
     job.check(out, fit_clusters)
     engine = engine or job.local_engine()
@@ -157,6 +161,7 @@ class _Job:
     store: ImageStore | None
     on_progress: Progress
     watermarks: Watermarks | None
+    label_secret: Callable[[], bytes]
     without_watermark: int = 0
 
     @property
@@ -245,6 +250,7 @@ class _Job:
             training=training,
             source=self.loaded,
             facts=facts,
+            label_secret=self.label_secret,
             predicted=columns if isinstance(columns, dict) else {},
         )
         if final_facts != facts:  # `annotate` reads the records, and its columns then change a stage

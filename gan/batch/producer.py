@@ -202,6 +202,7 @@ class BatchProducer:
                     watermarks=self.watermarks,
                     fit_clusters=self.fit_clusters,
                     run=run,
+                    label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),
                 )
         except (CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError):

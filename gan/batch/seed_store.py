@@ -4,11 +4,13 @@ Files are named by the seed's commitment, which the batch's generation stage and
 
     COMMITMENT.seed     the seed of a private batch, in hex
     COMMITMENT.used     a line of JSON for each batch that was generated from the seed
+    labels.secret       random bytes, from which the salts of labels are derived
 """
 
 from __future__ import annotations
 
 import json
+import secrets
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -73,6 +75,16 @@ class SeedStore:
                 with suppress(TypeError, ValueError):
                     found.append(SeedUse(**json.loads(line)))
         return found
+
+    def label_secret(self) -> bytes:
+        """Return the author's secret for salting labels. A folder has its own salt, so losing this breaks no audit."""
+        path, drawn = self.folder / "labels.secret", secrets.token_bytes()
+        with suppress(OSError):
+            self._create()
+            write_file(path, drawn, mode=0o600, replace=False)
+        with suppress(OSError):
+            return path.read_bytes() or drawn
+        return drawn
 
     def _create(self) -> None:
         for folder in (self.folder.parent, self.folder):

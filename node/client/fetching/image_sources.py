@@ -1,25 +1,27 @@
 """Gets each image of a batch from the cheapest source that has it.
 
-These are, in order: the folder itself, the files that the node holds, those that it can get from its peers, and
-the built-in generator.
+These are, in order: the folder itself, the files that the node holds, the built-in generator, and the node's peers.
+The peers come before the generator if that gives other bytes, as it does for files with Content Credentials.
 """
 
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from ....media.pixels.pixel_hashing import Pixels, pixel_hash
+from ....media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
 from ....media.pixels.png_encoding import encode_png
 from ....media.portraits.recipe import CannotRegenerate, PortraitRecipe, names_portraits, portrait_recipe
 from ..base.asyncio_bridge import in_thread
 from ..base.node_requests import NodeBusy
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, BatchPart
+    from ....consensus.audit.batch_evidence import BatchMember
     from ..base.low_level_client import NodeApi
     from .image_files import ImageFiles
 
@@ -32,21 +34,17 @@ SINGLE_REQUESTS_AT_ONCE: Final = 8
 async def gather_images(client: NodeApi, images: Sequence[BatchMember], files: ImageFiles) -> list[str]:
     """Get as many of the images as possible into `files`. Return the reasons why portraits could not be generated."""
     earlier = [image for image in images if image.stem in files.earlier]
-    await _in_parallel(partial(in_thread, files.keep), _steps(earlier), STEPS_AT_ONCE)
+    await _in_parallel(lambda step: in_thread(files.keep, step), _steps(earlier), STEPS_AT_ONCE)
     await _in_parallel(partial(_download_held, client, files), _steps(files.lacking(images)), STEPS_AT_ONCE)
     obstacles = []
     for part, members in groupby(files.lacking(images), key=lambda image: image.part):
         lacking = list(members)
         try:
-            recipe = await in_thread(_open_generator, part)
+            await _generate_lacking(client, files, portrait_recipe(part.provenance, part.seed), lacking)
         except CannotRegenerate as error:
-            await _download_each(client, files, lacking)
+            await _download_from_peers(client, files, lacking)
             if names_portraits(part.provenance) and files.lacking(lacking):
                 obstacles.append(str(error))
-            continue
-        await _download_while_fruitful(client, files, lacking)
-        for step in _steps(files.lacking(lacking)):
-            await in_thread(_generate, recipe, files, step)
     return list(dict.fromkeys(obstacles))
 
 
@@ -68,34 +66,41 @@ async def _download_each(client: NodeApi, files: ImageFiles, images: Sequence[Ba
     await _in_parallel(download, _steps(images, 1), SINGLE_REQUESTS_AT_ONCE)
 
 
-async def _download_while_fruitful(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
-    """Prefer the registered files, which may carry Content Credentials, until the network seems to have none."""
-    for step in _steps(images, 2 * SINGLE_REQUESTS_AT_ONCE):
-        try:
-            await _download_each(client, files, step)
-        except NodeBusy:
-            return
+async def _download_from_peers(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
+    """Request files that the node lacks, until a whole step brings none. Each that nobody has takes it a second.
+
+    The order is random, so that a gap in the batch does not hide the files after it.
+    """
+    for step in _steps(random.sample(images, len(images))):
+        await _download_each(client, files, step)
         if len(files.lacking(step)) == len(step):
             return
 
 
-def _open_generator(part: BatchPart) -> PortraitRecipe:
-    recipe = portrait_recipe(part.provenance, part.seed)
-    from ....media.regeneration import load_portraits
-
-    load_portraits()
-    return recipe
-
-
-def _generate(recipe: PortraitRecipe, files: ImageFiles, images: Sequence[BatchMember]) -> None:
+async def _generate_lacking(
+    client: NodeApi, files: ImageFiles, recipe: PortraitRecipe, images: Sequence[BatchMember]
+) -> None:
     from ....media.regeneration import render_portraits
 
-    def finish(pixels: Pixels) -> tuple[bytes, bytes]:
-        return pixel_hash(pixels), encode_png(pixels.to_array())
+    def render(step: Sequence[BatchMember]) -> list[tuple[bytes, bytes]]:
+        return list(
+            render_portraits(recipe, (image.record.generator_index for image in step), _hash_and_encode)
+        )
 
-    results = render_portraits(recipe, (image.record.generator_index for image in images), finish)
-    for image, result in zip(images, list(results), strict=True):
-        files.add_generated(image, *result)
+    def generate(step: Sequence[BatchMember]) -> None:
+        for image, result in zip(step, render(step), strict=True):
+            files.add_generated(image, *result)
+
+    ((_, trial),) = await in_thread(render, images[:1])
+    if file_hash(trial) != images[0].record.file_hash:
+        with suppress(NodeBusy):
+            await _download_from_peers(client, files, images)
+    for step in _steps(files.lacking(images)):
+        await in_thread(generate, step)
+
+
+def _hash_and_encode(pixels: Pixels) -> tuple[bytes, bytes]:
+    return pixel_hash(pixels), encode_png(pixels.to_array())
 
 
 def _steps(images: Sequence[BatchMember], size: int = IMAGES_PER_STEP) -> Iterator[Sequence[BatchMember]]:
