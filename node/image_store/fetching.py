@@ -158,7 +158,7 @@ class ImageFetcher:
     async def _ask_peers(self, wanted: WantedFiles) -> bytes | None:
         """Ask one peer after another for a single file, and return it once it is stored."""
         digest = wanted.missing[0]
-        waiting = self._awaited[digest] = asyncio.get_running_loop().create_future()
+        self._awaited[digest] = waiting = asyncio.Future[bytes | None]()
         try:
             self._want(wanted)
             self._wake.set()

@@ -1,10 +1,15 @@
 """Joining a network with a node's URL, the network's id and a peer's host name."""
 
+import re
+
+import aiohttp
 import pytest
 
 from facechain.node.client.joining import obtain_genesis
 from facechain.node.settings.config import SettingsError, load_config, render_config
+from support.chain import make_genesis
 from support.commands import failure
+from support.live import live_node
 
 
 @pytest.mark.parametrize("path", ["", "/", "/v1/genesis"])
@@ -36,3 +41,17 @@ def test_a_peer_without_a_port_gets_the_default(tmp_path):
 def test_an_ambiguous_peer_is_refused(tmp_path, peer):
     with pytest.raises(SettingsError):
         load_config(overrides={"data_dir": tmp_path, "peers": peer})
+
+
+async def test_the_network_page_shows_the_command_to_join(tmp_path):
+    genesis = make_genesis()
+    async with (
+        live_node(tmp_path, genesis) as node,
+        aiohttp.request("GET", f"http://{node.addresses.api}/network") as page,
+    ):
+        text = re.sub("<[^>]*>", "", await page.text())
+    api, peer = node.addresses.api, node.addresses.peer
+    assert (
+        f"facechain node start --genesis http://{api} --network-id {genesis.network_id.hex()} --peers {peer}\n"
+        in text
+    )

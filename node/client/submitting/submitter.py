@@ -6,6 +6,7 @@ client classes all call `submit_batch` and `resume_batches`.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from ..base.errors import ClientError, UnreachableError, UsageError
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
+from .lost_batches import is_final, lost_batches
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
 
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
     from ..batch.batch_reader import BatchFolder
     from .batch_splitting_and_receipts import SubmissionReceipt
     from .outbox import Draft, Outbox, OutboxBatch
+
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +99,7 @@ class Submitter:
         """Sign and send the batch `group` from the on-disk queue, and wait for `wait` confirmations.
 
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
-        files; None keeps the choice of the original submission.
+        files; None keeps the choice of the last submission.
         """
         delivery = BatchDelivery(
             self.client,
@@ -173,26 +177,32 @@ async def resume_batches(
     author: bytes | None = None,
     signer: bytes | None = None,
 ) -> AsyncIterator[ResumedBatch]:
-    """Finish submitting each incomplete batch in the on-disk queue `outbox`, and yield its result.
+    """Finish submitting each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
 
     A failure does not stop the other batches. `open_key` returns the signing key for the key name saved with
     a batch. That name is empty if a program submitted the batch. If `open_key` always returns the same key,
     pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
     does the same, and leaves out the batches of all other keys.
     """
-    signer, batches = signer or author, list(unfinished(outbox, wait))
+    signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
+    batches = [
+        (group, group.draft()) for group in outbox.groups() if group.path in due or not is_final(group)
+    ]
     lineage: tuple[bytes, ...] = () if signer is None else (signer,)
-    if signer is not None and any(group.draft().author != signer for group, _ in batches):
+    if signer is not None and any(draft.author != signer for _, draft in batches):
         with suppress(UnreachableError):  # each batch reports that error itself
             lineage = (signer, *await predecessors(client, signer))
-    for group, wanted in batches:
-        draft = group.draft()
-        if author is not None and draft.author not in lineage:
+    batches = [(group, draft) for group, draft in batches if author is None or draft.author in lineage]
+    finished = [group for group, _ in batches if group.path not in due]
+    lost = await lost_batches(client, finished, delivery.get("on_warning", _log.warning))
+    due.update(group.path for group in lost)
+    for group, draft in batches:
+        if group.path not in due:
             continue
         opener = partial(open_key, draft.key)
         submitter = Submitter(client=client, outbox=outbox, open_key=opener, lineage=lineage, **delivery)
         try:
-            receipt = await submitter.deliver(group, wait=wanted)
+            receipt = await submitter.deliver(group, wait=max(wait, draft.wait))
             yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)

@@ -1,0 +1,94 @@
+"""Asks a node whether it still has the batches that the outbox shows as finished.
+
+A receipt says only what was true once. A reorganisation can take a batch off the chain, and a node can lose
+its disk. A batch is therefore checked at every resumption, until it has been seen below a checkpoint.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError, NotFoundError
+from .file_upload import removed_files
+from .outbox import write_durably
+from .statement_signing import status_if_held
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import OutboxBatch
+
+FINAL_FILE: Final = "final"
+"""An empty file in the folder of a batch that a checkpoint covers."""
+
+
+def is_final(group: OutboxBatch) -> bool:
+    """Return whether a batch has been seen below a checkpoint, so that it cannot leave the chain."""
+    return (group.path / FINAL_FILE).exists()
+
+
+async def lost_batches(
+    client: NodeApi, finished: Sequence[OutboxBatch], warn: Callable[[str], object]
+) -> list[OutboxBatch]:
+    """Return the `finished` batches that are in no block of the node, or whose uploaded files it lacks.
+
+    Batches of other networks are skipped. If the node cannot tell, `warn` is called.
+    """
+    lost: list[OutboxBatch] = []
+    if not finished:
+        return lost
+    unchecked = "could not check whether the node still has the finished batches"
+    try:
+        status = (await client.status()).content  # before the batches, which may leave the chain meanwhile
+        if status["syncing"]:  # it lacks batches that the chain has, and signing them again would equivocate
+            warn(f"{unchecked}: it is still catching up; try again later")
+            return lost
+        for group in finished:
+            receipt = group.receipt()
+            if receipt is None or receipt["network_id"] != status["network_id"]:
+                continue
+            height = await _height(client, receipt)
+            if height is None:
+                source = group.draft().source
+                warn(
+                    f"the batch from {source} has left the chain and is sent again; repeat any withdrawal of its images"
+                )
+            if height is None or await _lacks_files(client, group, receipt):
+                lost.append(group)
+            elif height <= (status.get("checkpoint") or {}).get("height", 0):
+                await in_thread(_mark_final, group)
+    except ClientError as error:
+        warn(f"{unchecked}: {error.diagnostics()}")
+    return lost
+
+
+async def _height(client: NodeApi, receipt: dict[str, Any]) -> int | None:
+    """Return the height of the last block with a part of the batch, or None if a part is in no block."""
+    height = 0
+    for part in receipt["batches"]:
+        status = await status_if_held(client, bytes.fromhex(part))
+        if status is None or status.height is None:
+            return None
+        height = max(height, status.height)
+    return height
+
+
+async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
+    """Return whether the node has lost files of a complete upload."""
+    if receipt["objects"].get("sent") and not receipt["objects"].get("failed"):
+        with suppress(NotFoundError):  # the node stores no images
+            missing = await client.missing_objects(group.records().file_hashes())
+            return bool(missing and missing - await removed_files(client, missing))
+    return False
+
+
+def _mark_final(group: OutboxBatch) -> None:
+    with suppress(OSError):  # then the batch is only checked once more
+        before = group.path.stat()
+        write_durably(group.path / FINAL_FILE, b"")
+        os.utime(
+            group.path, ns=(before.st_atime_ns, before.st_mtime_ns)
+        )  # the outbox is ordered by this time

@@ -1,0 +1,121 @@
+"""Submitting again and resuming ask the node, and do not trust an old receipt."""
+
+import shutil
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.keys.keystore import Keystore
+from support.chain import ADMIN
+from support.commands import output
+from support.pictures import make_picture
+from support.submitting import images, serve, submit
+
+FIRST = make_picture(0).file_hash.hex()
+
+
+@pytest.fixture
+def folder(keeper, tmp_path, capsys):
+    """Three images that are confirmed and uploaded."""
+    path = images(tmp_path / "images")
+    assert output(capsys, *submit(path, "--wait", "1"))["objects"] == {"sent": 3}
+    return path
+
+
+@pytest.fixture
+def other_branch(monkeypatch, tmp_path):
+    """A function that turns to a node whose chain never had the batch."""
+    with ExitStack() as stack:
+
+        def turn(**params):
+            node = stack.push(serve(monkeypatch, tmp_path / "other", **params))
+            node.node.blocks_after_submit = 1
+            return node
+
+        yield turn
+
+
+def resumed(capsys):
+    return output(capsys, "submit", "--resume")["receipts"]
+
+
+def stored(objects):
+    return sorted(objects.glob("??/*"))
+
+
+@pytest.mark.parametrize("again", ["folder", "resume"])
+def test_lost_and_damaged_files_are_uploaded_again(folder, tmp_path, capsys, again):
+    assert resumed(capsys) == []
+    before = {path: path.read_bytes() for path in stored(tmp_path / "objects")}
+    lost, damaged, _ = before
+    lost.unlink()
+    damaged.write_bytes(b"")
+    (receipt,) = resumed(capsys) if again == "resume" else [output(capsys, *submit(folder))]
+    assert receipt["objects"] == {"sent": 3}
+    assert {path: path.read_bytes() for path in before} == before
+    assert not list(tmp_path.glob("objects/damaged/*"))
+
+
+def test_lost_files_whose_folder_is_gone_are_reported(folder, tmp_path, capsys):
+    stored(tmp_path / "objects")[0].unlink()
+    shutil.rmtree(folder)
+    assert resumed(capsys)[0]["objects"]["failed"] == 1
+
+
+def test_only_the_batch_that_left_the_chain_is_resumed(folder, other_branch, tmp_path, capsys):
+    other_branch()
+    output(capsys, *submit(images(tmp_path / "winner", 2, start=5), "--wait", "1"))
+    (receipt,) = resumed(capsys)
+    assert (receipt["images"], receipt["confirmations"], receipt["objects"]) == (3, 1, {"sent": 3})
+    assert resumed(capsys) == []
+
+
+def test_files_that_were_kept_back_later_stay_back(folder, other_branch, tmp_path, capsys):
+    output(capsys, *submit(folder, "--no-objects"))
+    other_branch()
+    assert len(resumed(capsys)) == 1
+    assert not stored(tmp_path / "other")
+
+
+@pytest.mark.parametrize("whole", [False, True])
+def test_an_erasure_that_was_lost_with_its_batch_is_repeated(folder, other_branch, tmp_path, capsys, whole):
+    target = output(capsys, *submit(folder))["batches"][0] if whole else FIRST
+    output(capsys, "erase", target, "--key", "sam", "--wait", "1")
+    node = other_branch()
+    assert resumed(capsys)[0]["objects"] == {"sent": 0 if whole else 2}
+    assert FIRST not in [path.name for path in stored(tmp_path / "other")]
+    with node.node.chain.snapshot() as chain:
+        assert len(node.node.chain.erasures.since(chain, 0)) == 1
+    assert resumed(capsys) == []
+
+
+def test_a_file_that_was_erased_from_elsewhere_is_not_sent(folder, data_dir, tmp_path, capsys):
+    output(
+        capsys, "erase", FIRST, "--key", str(data_dir / "keys/sam.pem"), "--data-dir", str(tmp_path / "desk")
+    )
+    (tmp_path / "objects" / FIRST[:2] / FIRST).unlink()
+    assert resumed(capsys) == []
+    assert output(capsys, *submit(folder))["objects"] == {"sent": 2}
+
+
+def test_a_batch_is_checked_until_a_checkpoint_covers_it(folder, keeper, data_dir, capsys, silent):
+    assert run(["submit", "--resume", "--api", silent]) == 0
+    assert "could not check" in capsys.readouterr().err
+    Keystore(data_dir / "keys").add("admin", ADMIN, None)
+    output(capsys, "checkpoint", "create", "1", "--key", "admin", "--wait", "1")
+    assert resumed(capsys) == []
+    assert run(["submit", "--resume", "--api", silent]) == 0
+    assert capsys.readouterr().err == ""
+
+
+def test_nothing_is_sent_to_another_network_or_a_node_that_is_behind(
+    folder, other_branch, capsys, monkeypatch
+):
+    other_branch(max_statements=99)
+    assert resumed(capsys) == []
+    node = other_branch().node
+    behind = replace(node.status(), syncing=True)
+    monkeypatch.setattr(node, "status", lambda: behind)
+    assert resumed(capsys) == []
