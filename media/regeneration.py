@@ -10,7 +10,9 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
-from importlib.resources import files
+from itertools import count
+from pathlib import Path
+from threading import Lock
 from typing import Final, TypeVar
 
 import numpy as np
@@ -27,17 +29,22 @@ ResultT = TypeVar("ResultT")
 
 AHEAD_PER_CORE: Final = 8
 """How many images each core may generate before the caller takes them."""
+UNOPTIMIZED_IMAGES: Final = 8
+"""Optimising the network costs about as much as it saves on this many images, so a single audit goes without."""
+_GENERATOR_FILE: Final = Path(__file__).parents[1] / "gan/assets/portraits/generator.onnx"
+_RENDERED: Final = count()
+_LOADING: Final = Lock()
 _HALF_RANGE: Final = np.float32(127.5)
 
 
 @cache
-def load_portraits() -> OnnxNetwork:
+def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
     """Load the generator, once in each process. Raise `CannotRegenerate` if this installation cannot run it."""
     try:
-        content = files("facechain").joinpath("gan/assets/portraits/generator.onnx").read_bytes()
+        content = _GENERATOR_FILE.read_bytes()
         if sha256(content) != PORTRAITS_SHA256:
             raise ValueError("its file is damaged")
-        return OnnxNetwork(content, threads=1)
+        return OnnxNetwork(content, threads=1, optimize=optimize)
     except MissingPackageError as error:
         raise CannotRegenerate("ONNX Runtime is not installed", hint=error.hint) from error
     except (ImportError, OSError, ValueError) as error:
@@ -48,7 +55,8 @@ def load_portraits() -> OnnxNetwork:
 
 def render_portrait(recipe: PortraitRecipe, index: int) -> Pixels:
     """Generate the portrait with this generator index, on the calling thread."""
-    network = load_portraits()
+    with _LOADING:
+        network = load_portraits() if next(_RENDERED) < UNOPTIMIZED_IMAGES else load_portraits(optimize=True)
     codes, _ = portrait_codes(recipe.seed, [index], recipe.options)
     (image,) = network(**{network.inputs[0].name: codes})
     levels = np.rint((image + np.float32(1)) * _HALF_RANGE).clip(0, 255).astype(np.uint8)

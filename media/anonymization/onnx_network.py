@@ -41,8 +41,8 @@ _SOURCE_LOCATION: Final = re.compile(
     r"\[ONNXRuntimeError\] : \d+ : \w+ : |(?<!\S)\S+\.(?:cc|h):\d+ [^()\n]{0,300}::\w+\([^()]*\)(?: const)?(?: \[with [^\]]*\])? "
 )
 """Matches the status and the C++ signature that precede the reason in ONNX Runtime's messages."""
-_SESSIONS: Final[WeakValueDictionary[tuple[bytes, int], Any]] = WeakValueDictionary()
-"""The networks that are in use, by file content and number of threads, so that none is loaded twice."""
+_SESSIONS: Final[WeakValueDictionary[tuple[bytes, int, bool], Any]] = WeakValueDictionary()
+"""The networks that are in use, by file content and settings, so that none is loaded twice."""
 
 
 class CudaUnavailableError(ValueError):
@@ -56,7 +56,8 @@ class CudaUnavailableError(ValueError):
 class OnnxNetwork:
     """A callable ONNX neural network on the CPU. It is thread-safe.
 
-    If `threads` is given, it replaces the class's number of threads for this network.
+    If `threads` is given, it replaces the class's number of threads for this network. Without `optimize`, it loads
+    faster and runs slower.
 
     Raises:
         ValueError: `content` is not a network that ONNX Runtime can run.
@@ -69,9 +70,10 @@ class OnnxNetwork:
     Raise it only in a process that never forks: a forked child would wait for the missing threads when it exits.
     """
 
-    def __init__(self, content: bytes, *, threads: int | None = None) -> None:
+    def __init__(self, content: bytes, *, threads: int | None = None, optimize: bool = True) -> None:
         self._content, self._threads = content, threads or self.threads
-        key = (content, self._threads)
+        self._optimize = optimize
+        key = (content, self._threads, optimize)
         self._session = _SESSIONS[key] = _SESSIONS.get(key) or self._load([_CPU])
 
     def _load(self, providers: list[object]) -> Any:
@@ -81,6 +83,8 @@ class OnnxNetwork:
         options.add_session_config_entry("session.load_model_format", "ONNX")
         options.add_session_config_entry("session.intra_op.allow_spinning", "0")
         options.enable_mem_pattern = False  # it would store a plan for each size of input, without limit
+        if not self._optimize:
+            options.graph_optimization_level = runtime.GraphOptimizationLevel.ORT_DISABLE_ALL
         options.log_severity_level = _FATAL_ONLY
         with _builtin_errors():
             return runtime.InferenceSession(

@@ -9,9 +9,9 @@ from __future__ import annotations
 import secrets
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Callable
-from contextlib import ExitStack, aclosing, nullcontext
+from contextlib import AsyncExitStack, ExitStack, aclosing, nullcontext
 from dataclasses import dataclass, replace
-from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -32,7 +32,7 @@ from .batch_folder import IMAGES, FolderImage, FolderImages, find_folder_batch, 
 from .batch_labels import check_labels
 from .batch_member_audit import is_file_of, member_audit, own_claim
 from .batch_result import BatchAudit, ImageProblem
-from .bulk_audit import Audited, audit_each
+from .bulk_audit import GROUP_MAX, Audited, audit_each
 from .bulk_inputs import each_input
 from .header_chain import read_headers
 from .regenerator import SAMPLE_IMAGES, RegenerationPolicy, Regenerator, map_ahead
@@ -166,6 +166,8 @@ def _read_proof(
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Job:
     member: BatchMember
+    file: FolderImage | None
+    """The file in the image's place."""
     asked: Audited | None
     """The audit of the record's pixel hash, if there is a node."""
     is_drawn: bool
@@ -206,7 +208,7 @@ class _BatchCheck:
                     self._auditor.on_progress("audit", done, total)
         if self._files is not None:
             for name in self._files.left_over():
-                self._strays.append(await in_thread(self._files.read, name))
+                self._strays.append(await in_thread(self._files.read_one, name))
             self._report_strays()
         return BatchAudit(
             batch=self._batch,
@@ -234,15 +236,25 @@ class _BatchCheck:
         stems = [item.stem for item in batch.images() if self._files is None or self._files.has(item.stem)]
         sample = set(secrets.SystemRandom().sample(stems, min(len(stems), SAMPLE_IMAGES)))
         del stems
-        if auditor.client is None:
-            for member in batch.images():
-                yield _Job(member=member, asked=None, is_drawn=member.stem in sample)
-            return
-        hashes = each_input(digest.hex() for part in batch.parts for digest in part.records.pixel_hashes())
-        audits = audit_each(auditor.client, hashes, trusted=auditor.trusted, keeper=auditor.keeper)
-        async with aclosing(audits):
-            for member in batch.images():
-                yield _Job(member=member, asked=await anext(audits), is_drawn=member.stem in sample)
+        async with AsyncExitStack() as stack:
+            audits, members = None, batch.images()
+            if auditor.client is not None:
+                hashes = each_input(
+                    item.hex() for part in batch.parts for item in part.records.pixel_hashes()
+                )
+                audits = audit_each(auditor.client, hashes, trusted=auditor.trusted, keeper=auditor.keeper)
+                stack.push_async_callback(audits.aclose)
+            while group := list(islice(members, GROUP_MAX)):
+                for member, file in zip(group, await in_thread(self._read_files, group), strict=True):
+                    asked = None if audits is None else await anext(audits)
+                    yield _Job(member=member, file=file, asked=asked, is_drawn=member.stem in sample)
+
+    def _read_files(self, group: list[BatchMember]) -> list[FolderImage | None]:
+        if self._files is None:
+            return [None] * len(group)
+        names = [self._files.take(member.stem) for member in group]
+        files = self._files.read([name for name in names if name is not None])
+        return [None if name is None else files[name] for name in names]
 
     async def _check(self, job: _Job) -> Audited | None:
         """Return the result for an image that is in its place. Any other is noted for the end."""
@@ -251,10 +263,7 @@ class _BatchCheck:
         if claim is not None and claim.story is not None and claim.story.attested_keys is not None:
             self._counts["withdrawals proven"] += 1
         if self._files is not None:
-            found = self._files.take(member.stem)
-            file = (
-                None if found is None else await self._regenerator.compute(partial(self._files.read, found))
-            )
+            file = job.file
             if file is None or file.image is None or not is_file_of(file.image, record):
                 self._note_absent(job, file)
                 return None

@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from posixpath import splitext
-from threading import Lock
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
@@ -20,6 +19,8 @@ from ....media.dataset.registration_file import REGISTRATION_FILE, FolderRegistr
 from ....media.errors import FileRejected
 from ....media.files.file_sources import Source, read_path
 from ....media.files.image_finder import is_image
+from ....media.pixels.png_batch_hashing import hash_png_batch
+from ....media.verdict.examine_image import hash_image
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, UsageError
 from .image_reading import AuditedImage, read_image
@@ -37,6 +38,7 @@ CHARTS: Final = frozenset(
     for name in ("clusters-pca", "clusters-umap", "cluster-sizes", "cluster-medoids", "cluster-descriptions")
 )
 """The charts that `produce` draws. Any other image in a batch folder must belong to the batch."""
+_SMALL_FILE_BYTES: Final = 2**16
 _DESCRIPTION_BYTES_MAX: Final = 2**24
 
 
@@ -122,7 +124,6 @@ class FolderImages:
     def __init__(self, path: Path, source: Source) -> None:
         self.path = path
         self._source = source
-        self._reading = Lock()
         self._by_stem: dict[str, str] = {}
         self._others: list[str] = []
         self.hidden = source.litter
@@ -145,11 +146,23 @@ class FolderImages:
         """Return the names of the images that were not taken, and of links to folders, which could hold some."""
         return sorted((*self._by_stem.values(), *self._others))
 
-    def read(self, name: str) -> FolderImage:
-        """Decode and hash a file. Several threads may call this."""
+    def read(self, names: Sequence[str]) -> dict[str, FolderImage]:
+        """Decode and hash a few files: small plain PNGs together, which is faster, and the others one at a time."""
+        small: list[tuple[str, bytes]] = []
+        for name in names:
+            with suppress(FileRejected):
+                small.append((name, self._source.read(name, max_bytes=_SMALL_FILE_BYTES)))
+        found = {}
+        for position, pixels, look in hash_png_batch([data for _, data in small]):
+            name, data = small[position]
+            image = hash_image(data, f"{self.path}/{name}", pixels, look=look, note=None)
+            found[name] = FolderImage(name=name, image=image.without_pixels())
+        return {name: found.get(name) or self.read_one(name) for name in names}
+
+    def read_one(self, name: str) -> FolderImage:
+        """Decode and hash a file."""
         try:
-            with self._reading:
-                data = self._source.read(name)
-            return FolderImage(name=name, image=read_image(data, f"{self.path}/{name}").without_pixels())
+            image = read_image(self._source.read(name), f"{self.path}/{name}")
         except (FileRejected, UsageError) as error:
             return FolderImage(name=name, image=None, error=UsageError(error.message))
+        return FolderImage(name=name, image=image.without_pixels())

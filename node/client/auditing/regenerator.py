@@ -52,7 +52,7 @@ ResultT = TypeVar("ResultT")
 
 SAMPLE_IMAGES: Final = 32
 """The size of the random sample of a batch. It exposes a batch with a tenth of false images 96 times in 100."""
-AHEAD_PER_CORE: Final = 16
+AHEAD_PER_CORE: Final = 32
 """How many images may wait for each core, so that the cores stay busy while evidence is fetched."""
 NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regenerate checks all")
 
@@ -90,7 +90,7 @@ class Regenerator:
     def __exit__(self, *_: object) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    async def compute(self, work: Callable[[], ResultT]) -> ResultT:
+    async def _compute(self, work: Callable[[], ResultT]) -> ResultT:
         """Run a blocking function in one of the threads, of which each core has one."""
         return await asyncio.get_running_loop().run_in_executor(self._pool, work)
 
@@ -166,7 +166,7 @@ class Regenerator:
             if not (is_drawn or self._policy.regenerate):
                 return NOT_SAMPLED
             try:
-                found = await self.compute(partial(part, record, image))
+                found = await self._compute(partial(part, record, image))
                 if not found.regenerated or has_pixels or await self._file_has_pixels(record):
                     return found
             except (ClientError, ExplainedError) as error:
@@ -186,7 +186,7 @@ class Regenerator:
                     "the file with this hash was not compared, because the node did not send it",
                     advice="audit the file itself",
                 )
-            return await self.compute(partial(_pixel_hash_of, data)) == record.pixel_hash
+            return await self._compute(partial(_pixel_hash_of, data)) == record.pixel_hash
 
     async def open_part(self, provenance: Provenance, seed: bytes | None = None) -> Compare | Reproduction:
         """Return how to generate the images of a batch's part, or else their result, which says why not.
@@ -207,7 +207,7 @@ class Regenerator:
             if provenance.batch not in self._parts:
                 try:
                     seed = self._policy.seed or seed or await self._published_seed(provenance)
-                    self._parts[provenance.batch] = await self.compute(partial(self._open, provenance, seed))
+                    self._parts[provenance.batch] = await self._compute(partial(self._open, provenance, seed))
                 except (ClientError, ExplainedError) as error:
                     self._parts[provenance.batch] = self._cannot(error)
             return self._parts[provenance.batch]

@@ -2,6 +2,8 @@
 
 from itertools import count, islice
 
+import pytest
+
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.media.portraits.options import PortraitOptions
@@ -11,7 +13,9 @@ from facechain.media.regeneration import render_portraits
 RECIPE = PortraitRecipe(seed=bytes(range(32)), options=PortraitOptions.parse(["sex=male"], per_person=3))
 
 
-def test_auditor_gets_the_producers_pixels_in_the_requested_order():
+@pytest.mark.parametrize("unoptimized", [0, 2**30])
+def test_auditor_gets_the_producers_pixels_in_the_requested_order(monkeypatch, unoptimized):
+    monkeypatch.setattr("facechain.media.regeneration.UNOPTIMIZED_IMAGES", unoptimized)
     indices = [70, 2, 2**32 - 1, 2]
     loaded, _ = open_any_generator("portraits")
     renderer = Renderer(loaded, seed=RECIPE.seed, device="cpu", portraits=RECIPE.options)
