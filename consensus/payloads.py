@@ -11,6 +11,7 @@ from __future__ import annotations
 import itertools
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol, Self, TypeAlias, TypeVar
 
@@ -291,7 +292,9 @@ class RoleProposal:
 def _targets(value: Value) -> bytes:
     packed = as_bytes(value, "targets", max_size=MAX_TARGETS * TARGET_BYTES)
     if not packed or len(packed) % TARGET_BYTES:
-        raise DecodeError("targets", expected=f"one or more of {TARGET_BYTES} bytes", got=f"{len(packed)} bytes")
+        raise DecodeError(
+            "targets", expected=f"one or more of {TARGET_BYTES} bytes", got=f"{len(packed)} bytes"
+        )
     return packed
 
 
@@ -493,7 +496,13 @@ PAYLOADS: Mapping[Kind, type[AnyPayload]] = MappingProxyType(
 
 def decode_payload(kind: Kind, data: bytes) -> AnyPayload:
     """Decode the payload of a statement of ``kind``. Raises DecodeError if it is malformed."""
-    return PAYLOADS[kind].decode(data)
+    return _decode_stage(bytes(data)) if kind is Kind.STAGE else PAYLOADS[kind].decode(data)
+
+
+@lru_cache(maxsize=64)
+def _decode_stage(data: bytes) -> Stage:
+    """Decode a stage. It is cached, because checking one proof reads each of its stages about ten times."""
+    return Stage.decode(data)
 
 
 def first_version(payload: AnyPayload) -> int:

@@ -58,7 +58,8 @@ def detect_each(
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
     """Return the pixel hashes, in hex, of the images in a batch, if the user audited a batch's id instead of an image.
 
-    `found` is the result of that audit. If it was not about a batch, the tuple is empty.
+    `found` is the result of that audit. If it was not about a batch, the tuple is empty. This function is kept
+    for programs written for earlier releases.
     """
     from ...node.client.auditing.batch_contents import pixel_hashes
     from ...node.client.base.api_tokens import ask_node

@@ -86,7 +86,11 @@ def _headline(found: BatchAudit) -> str:
 
 def _proof_lines(found: BatchAudit) -> Iterator[str]:
     if found.is_proven:
-        which = "every registered pixel hash" if found.folder is None else "every image in images/"
+        which = (
+            "every registered pixel hash"
+            if found.folder is None
+            else "every image of the batch in this folder"
+        )
         yield f"Proven: for {which}, this machine generated the same pixels from the registered seed, so they are no photograph."
     elif found.result is Result.VERIFIED:
         yield ONLY_A_CLAIM
