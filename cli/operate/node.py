@@ -48,7 +48,6 @@ node.add_command(picture)
         "facechain node start --genesis genesis.json --peers 192.0.2.1:7440,node.example.org:7440",
         "facechain node start --genesis https://node.example.org --network-id ID --peers node.example.org",
         "facechain node start --mine --mining-key alice --passphrase-file /run/secrets/alice",
-        "facechain node start --print-config",
     ),
 )
 @node_settings_options

@@ -22,7 +22,7 @@ def obtain_genesis(config: NodeConfig) -> Genesis:
     Raises ClientError if it is missing, cannot be downloaded, or does not have the configured id.
     """
     url = config.genesis if isinstance(config.genesis, str) else None
-    if url is not None and config.network_id is None:
+    if url is not None and not config.network_id:
         raise UsageError(
             "--genesis with a URL needs --network-id, against which the download is checked",
             advice="ask a member whom you trust for the id, which `facechain node status` shows",
@@ -35,9 +35,9 @@ def obtain_genesis(config: NodeConfig) -> Genesis:
         raise UsageError(
             f"the genesis file {config.genesis_file} does not exist", advice=MISSING_GENESIS_ADVICE
         )
-    if config.network_id is not None and genesis.network_id != config.network_id:
+    if config.network_id and genesis.network_id.hex() != config.network_id:
         raise CheckFailedError(
-            f"{source} belongs to network {genesis.network_id.hex()}, not to {config.network_id.hex()}",
+            f"{source} belongs to network {genesis.network_id.hex()}, not to {config.network_id}",
             advice="check --network-id, --genesis and --data-dir",
         )
     if not config.layout.genesis_file.exists():

@@ -104,8 +104,8 @@ class NodeConfig:
         PATH_OR_URL,
         "the genesis file that defines the network, or the URL of a node that serves it; default: genesis.json in the data directory",
     )
-    network_id: bytes | None = _setting(
-        None, NETWORK_ID, "the id that the genesis must have; needed if `genesis` is a URL"
+    network_id: str = _setting(
+        "", NETWORK_ID, "the id that the genesis must have; needed if `genesis` is a URL"
     )
     listen: Endpoint = _setting(
         Endpoint(host="0.0.0.0", port=PEER_PORT),  # noqa: S104 - a peer is meant to be reached

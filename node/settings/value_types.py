@@ -319,10 +319,8 @@ KEY: Final = parsed("a name of letters, digits, '-', '_' and '.', or the absolut
 ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse, _endpoint_fault)
 PEER: Final = parsed("HOST:PORT", Endpoint.parse_peer, _peer_fault)
 PATH_OR_URL: Final = SettingType(expected="a path or a node's URL", read=_path_or_url, fault=_path_fault)
-NETWORK_ID: Final = SettingType(
-    expected="a network's id of 64 hex digits",
-    read=lambda value: _exact_hex(_string(value).strip(), HASH_BYTES),
-    write=bytes.hex,
+NETWORK_ID: Final = parsed(
+    "a network's id of 64 hex digits", lambda text: text and _exact_hex(text.strip(), HASH_BYTES).hex()
 )
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed(

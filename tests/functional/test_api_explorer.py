@@ -387,7 +387,7 @@ async def test_pages_load_nothing_from_elsewhere_and_run_nothing_inline() -> Non
             ]
             assert links, path
             assert outside == [], path  # also when a proxy serves the node below a path of its own
-            assert "http:" not in page
+            assert "http:" not in re.sub("<span data-node-url>[^<]*", "", page)  # text of a command
             assert "https:" not in page
             assert not re.search(r"\son[a-z]+=|style=|javascript:|<style", page), path
             assert all("src=" in tag for tag in re.findall(r"<script[^>]*>", page))

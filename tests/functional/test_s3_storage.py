@@ -189,6 +189,16 @@ def test_earlier_uploads_move_to_the_bucket_and_their_manifests_are_found(open_f
     assert index.named(manifest_of(marked.data)[1].id) == [marked.file_hash]
 
 
+def test_a_damaged_object_waits_for_a_good_copy(open_files, s3, url):
+    files = open_files()
+    files.write(ONE.file_hash, ONE.data)
+    s3.pipe_file(key(url, ONE), b"damaged")
+    assert files.get(ONE.file_hash) is None
+    assert files.damaged.digests == {ONE.file_hash}
+    files.write(ONE.file_hash, ONE.data)
+    assert (files.damaged.digests, s3.cat_file(key(url, ONE))) == (set(), ONE.data)
+
+
 def test_a_producer_stores_its_images(url):
     store = ImageStore(url)
     store.check()

@@ -54,7 +54,7 @@ async def lost_batches(
             if height is None:
                 source = group.draft().source
                 warn(
-                    f"the batch from {source} has left the chain and is sent again; repeat any withdrawal of its images"
+                    f"the batch from {source} has left the chain and is sent again; if you had withdrawn any of its images, do that again"
                 )
             if height is None or await _lacks_files(client, group, receipt):
                 lost.append(group)

@@ -114,7 +114,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_backend="cuda",
         mining_workers=3,
         mining_pacing=False,
-        network_id=b"\xab" * 32,
+        network_id="ab" * 32,
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,
         api_detect_only=True,
