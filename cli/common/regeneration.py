@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ...consensus.audit.model_terms import generation_details
-from ...media.portraits.recipe import CannotRegenerate, check_generated, checked_seed
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
 from .generator_choice import generator_name_options, named_generator
@@ -104,6 +103,8 @@ def regenerate_registered(
     Raises:
         CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
+    from ...media.portraits.recipe import CannotRegenerate, check_generated
+
     try:
         check_generated(story)
     except CannotRegenerate as error:
@@ -214,6 +215,7 @@ def _computer(details: Mapping[str, str]) -> str:
 
 
 def _seed(story: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
+    from ...media.portraits.recipe import CannotRegenerate, checked_seed
     from ...node.client.auditing.batch_contents import published_seed
     from ...node.client.base.api_tokens import ask_node
 

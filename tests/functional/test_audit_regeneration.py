@@ -78,6 +78,7 @@ def test_file_hash_is_proven_only_by_its_file(keeper, capsys):
     honest, false = (record.file_hash.hex() for record in batch.records)
     assert "was not compared" in said(capsys, "audit", false)
     assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=2)
+    assert "does not have the pixels" in said(capsys, "attest", batch.files[1], "--key", "sam", code=2)
     with NodeClient() as client:
         client.ask(lambda api: api.put_objects([file.read_bytes() for file in batch.files]))
     assert output(capsys, "audit", honest)["regenerated"] is True

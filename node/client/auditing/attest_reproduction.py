@@ -34,6 +34,10 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
     registration in `found.claims`. Return (that registration's verified details, the attestation).
     """
     story = _verified_provenance(found, claim)
+    if found.image is not None and found.image.pixel_hash != story.record.pixel_hash:
+        raise CheckFailedError(
+            "the image cannot be attested: the file does not have the pixels that its record states"
+        )
     payload = Attestation(
         batch=story.batch, record=story.record_index, pixel_hash=story.record.pixel_hash, note=note
     )
