@@ -143,6 +143,7 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool) -> None:
             "batch": str(finished.folder),
             "images": finished.images,
             "clusters": finished.clusters,
+            "device": finished.device,
             "seconds": round(finished.seconds, 3),
             "receipt": None if receipt is None else receipt.to_json(),
         }
@@ -154,6 +155,8 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool) -> None:
         else f"block {receipt.parts[-1].height}, batch {receipt.group.hex()}"
     )
     made = f"{finished.images} images in {finished.clusters} clusters, {finished.seconds:.1f} s"
+    if finished.device is not None:
+        made += f" on {finished.device}"
     emit({}, as_json=False, lines=[f"{_now()} {finished.folder}: {made}, {where}"])
 
 

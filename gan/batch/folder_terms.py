@@ -8,7 +8,8 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from ...consensus.audit.model_terms import CELEBA_TERMS
-from ...media.dataset.card import CARD_BYTES_MAX, CARD_FILE, PORTRAITS_TERMS
+from ...media.dataset.registration_file import FILE_BYTES_MAX, REGISTRATION_FILE, parse_registration
+from ..data.csv_tables import read_text
 from ..data.list_files import File
 from ..errors import ProducerError
 from ..json_files import DOCUMENT_BYTES_MAX
@@ -23,11 +24,9 @@ def terms_in(file: File) -> str | None:
         if name in {BATCH_FILE, STAGE_FILE}:
             stages = json.loads(file.read(DOCUMENT_BYTES_MAX))["stages"]
             return recorded_terms(tuple(map(StageRecord.from_json, stages)))
-        if name == CARD_FILE:  # a fetched folder has no other record of them
-            card = file.read(CARD_BYTES_MAX).decode()
-            return next(
-                (terms for terms in (CELEBA_TERMS, PORTRAITS_TERMS) if f"**Terms:** {terms}" in card), None
-            )
+        if name == REGISTRATION_FILE:
+            registration = parse_registration(read_text(file, FILE_BYTES_MAX), file.path)
+            return None if registration is None else registration.terms
     return None
 
 

@@ -15,7 +15,7 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
-from ...media.dataset.card import CARD_FILE
+from ...media.dataset.registration_file import REGISTRATION_FILE
 from ...media.dataset.table import CLUSTER, METADATA_FILE
 from ...media.pixels.full_depth_frame import OPAQUE, flatten
 from ...media.pixels.open_image import GREY_16, to_rgb
@@ -69,7 +69,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     statistics, names, size = IngestStatistics(), [], None
     tables, above = LabelTables(statistics), _records_above(path)
     terms = [terms_in(file) for file in above.values()]
-    if BATCH_FILE in above and METADATA_FILE in above:
+    if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
         tables.take(above[METADATA_FILE])
     for file in list_files(path, statistics):
         if _is_image(file):
@@ -101,7 +101,9 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
 def _records_above(path: Path) -> dict[str, File]:
     """Return by name the files that facechain writes beside a folder `images`, if `path` is such a folder."""
     real = path.resolve()
-    names = (BATCH_FILE, STAGE_FILE, CARD_FILE, METADATA_FILE) if IMAGES in {path.name, real.name} else ()
+    names = (
+        (BATCH_FILE, STAGE_FILE, REGISTRATION_FILE, METADATA_FILE) if IMAGES in {path.name, real.name} else ()
+    )
     parent = (path if path.name == IMAGES else real).parent
     return {name: one_file(parent / name) for name in names if (parent / name).is_file()}
 

@@ -23,12 +23,14 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 from ...consensus.base.errors import DecodeError
+from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import Records
 from ...media.errors import FileRejected, SigningError
 from ...media.files.atomic_write import Durability, write_file
 from ...media.files.locks import file_lock
 from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
+from ..provenance_records import StageRecord
 from .folder import BATCH_FILE, IMAGES, RECORDS_FILE
 from .imagestore import ImageStore
 from .producer import BatchProducer
@@ -133,6 +135,8 @@ class Round(Generic[ReceiptT]):
     folder: Path
     images: int
     clusters: int
+    device: str | None
+    """The kind of device that generated the images, if their records say."""
     seconds: float
     receipt: ReceiptT | None
     """None if batches are not delivered."""
@@ -198,6 +202,7 @@ class ProducerNode(Generic[ReceiptT]):
             folder=out,
             images=len(records),
             clusters=len({record.cluster for record in records}),
+            device=_device(out),
             seconds=self.clock() - began,
             receipt=receipt,
         )
@@ -258,6 +263,14 @@ class ProducerNode(Generic[ReceiptT]):
         if isinstance(error, ImageStoreError) and not isinstance(cause, FileNotFoundError | PermissionError):
             return cause is not None  # each storage library has its own errors for an outage
         return cause is not None and self._can_pass(cause)
+
+
+def _device(folder: Path) -> str | None:
+    with suppress(ProducerError, KeyError, TypeError):
+        for stage in map(StageRecord.from_json, (read_document(folder / BATCH_FILE) or {})["stages"]):
+            if stage.stage_type is StageType.GENERATION:
+                return dict(stage.details).get("device")
+    return None
 
 
 def _records(folder: Path) -> Records:

@@ -13,6 +13,7 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.batch.image_folder import FolderReader, open_image_folder
 from facechain.gan.errors import DatasetError
 from facechain.gan.provenance_records import make_record, write_stages
+from facechain.media.dataset.registration_file import FolderRegistration, write_registration
 from facechain.media.marks.manifest_builder import Origin
 from facechain.media.marks.refuse_anonymized_images import FORMAT
 from facechain.media.marks.source_type_reader import SOURCES
@@ -220,7 +221,10 @@ def test_the_terms_of_every_part_are_kept_with_the_restriction_first():
     write_stages(
         FACES / "a", [make_record(StageType.TRAINING, "m", {"terms": "CC0"}, source=None, artifact=bytes(32))]
     )
-    (FACES / "b/README.md").write_text(f"- **Terms:** {CELEBA_TERMS}\n")
+    ids = dict.fromkeys(("network_id", "author", "batch"), bytes(32))
+    write_registration(
+        FACES / "b", FolderRegistration(**ids, network_name="n", parts=(bytes(32),), terms=CELEBA_TERMS)
+    )
     for path in (FACES, zipped()):
         assert open_image_folder(path).terms == f"{CELEBA_TERMS}; other images: CC0"
     assert open_image_folder(FACES / "b/images").terms == CELEBA_TERMS
