@@ -1,4 +1,4 @@
-"""Runs the six steps of `facechain demo`, each with a deadline.
+"""Runs the seven steps of `facechain demo`, each with a deadline.
 
 The demo starts the same commands and processes that a user would. Every value that it reports is observed
 from them, and everything that it says about the chain comes from the nodes.
@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from ...media.dataset.registration_file import read_registration
 from ..common.output import say
 from ..errors import CheckFailedError, ExitCode, NotFoundError
 from ..testnet.control_nodes import TrialNetwork, have_one_tip
@@ -64,6 +65,8 @@ class DemoOutcome:
     audit_altered: str = NOT_RUN
     audit_unknown: str = NOT_RUN
     restarted_node_caught_up: bool = False
+    images_fetched: int = 0
+    batch_proven: bool = False
     seconds: float = 0.0
 
     def failures(self) -> list[str]:
@@ -77,6 +80,8 @@ class DemoOutcome:
             "audit_altered": "altered",
             "audit_unknown": "not-found",
             "restarted_node_caught_up": True,
+            "images_fetched": IMAGES,
+            "batch_proven": True,
         }
         observed = asdict(self)
         return [
@@ -118,7 +123,8 @@ class Demonstration:
         self._audit(registered, files)
         self._kill_and_restart()
         faces = write_sheet(self.sheet, registered, files)
-        self.say(f"6/6 contact sheet of {faces} faces with block and hash: {self.sheet}")
+        self.say(f"6/7 contact sheet of {faces} faces with block and hash: {self.sheet}")
+        self._fetch_and_prove()
 
     def end(self, *, keep: bool) -> None:
         """Finish the demo: stop the nodes, delete the working folder and record the total time.
@@ -141,7 +147,7 @@ class Demonstration:
             self.outcome.seconds = round(time.monotonic() - self._started, 1)
 
     def _start_network(self) -> None:
-        self.say(f"1/6 starting {NODES} nodes: one producer and {NODES - 1} validators")
+        self.say(f"1/7 starting {NODES} nodes: one producer and {NODES - 1} validators")
         self._network = TrialNetwork.found(self.root / "network", count=NODES, mines=True)
         self.network.start_all()
         views = self.network.wait_connected()
@@ -150,7 +156,7 @@ class Demonstration:
 
     def _produce(self) -> None:
         miner, *_ = self.network.nodes
-        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
+        self.say(f"2/7 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
         done = self._command(
             *("produce", "--generator", GENERATOR, "--count", str(IMAGES), "--clusters", str(CLUSTERS)),
             *("--out", str(self._batch)),
@@ -168,7 +174,7 @@ class Demonstration:
         `face` is the pixel hash of one of its images. Raises CheckFailedError if nodes have the batch in
         different blocks.
         """
-        self.say("3/6 waiting until every node has the block")
+        self.say("3/7 waiting until every node has the block")
         batches = asyncio.run(self._registered_everywhere(face))
         registered = batches[0]
         if any(other != registered for other in batches):
@@ -188,7 +194,7 @@ class Demonstration:
         )
 
     def _audit(self, registered: DemoBatch, files: dict[bytes, Path]) -> None:
-        self.say("4/6 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
+        self.say("4/7 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
         _, second, third, fourth = self.network.nodes
         face = registered.records[len(registered.records) // 2].pixel_hash
         altered, unknown = self.root / "altered.png", self.root / "unknown.png"
@@ -236,7 +242,7 @@ class Demonstration:
     def _kill_and_restart(self) -> None:
         victim = self.network.nodes[-1]
         before = self._wait_for_one_tip(0)[-1]
-        self.say(f"5/6 killing {victim.name} (SIGKILL) at height {_height(before)}")
+        self.say(f"5/7 killing {victim.name} (SIGKILL) at height {_height(before)}")
         self.network.kill(victim.name)
         target_height = _height(before) + BLOCKS_WHILE_DOWN
         views = self.network.wait(
@@ -257,6 +263,38 @@ class Demonstration:
         self.say(
             f"    it caught up: all {len(views)} nodes have the same block at height {_height(restarted)}"
         )
+
+    def _fetch_and_prove(self) -> None:
+        """Act as a stranger who has only the batch's id and the genesis file."""
+        node = self.network.nodes[1]
+        self.say(f"7/7 fetching the batch from {node.name}, and generating every image again")
+        registration = read_registration(self._batch)
+        if registration is None:
+            raise CheckFailedError("the batch's folder does not name its registration")
+        stranger = ("--api", str(node.url), "--data-dir", "stranger")
+        stranger += ("--trust-network", str(self.network.record.wallet.genesis_file))
+        fetched = self._answer("fetch", registration.batch.hex(), "--out", "fetched", *stranger)
+        self.outcome.images_fetched = fetched["images"]
+        self.say(
+            f"    {fetched['images']:,} images with their labels, of which {fetched['downloaded']:,} were downloaded"
+        )
+        (batch,) = self._answer("audit", "fetched", "--regenerate", "--out", "audit.csv", *stranger)[
+            "batches"
+        ]
+        self.outcome.batch_proven = batch["proven"]
+        self.say(
+            f"    {'proven' if batch['proven'] else 'NOT proven'}: the registered seed gave the same pixels for "
+            f"{batch['reproduced']:,} of {batch['registered']:,} images"
+        )
+
+    def _answer(self, *arguments: str) -> Any:
+        """Run a command that must succeed, and return its JSON."""
+        done = self._command(*arguments, "--json", seconds=PRODUCE_SECONDS)
+        if done.returncode != ExitCode.OK:
+            raise CheckFailedError(
+                f"facechain {arguments[0]} failed with exit code {done.returncode}: {done.stderr.strip()}"
+            )
+        return json.loads(done.stdout)
 
     def _wait_for_one_tip(self, height: int) -> tuple[NodeSnapshot, ...]:
         return self.network.wait(

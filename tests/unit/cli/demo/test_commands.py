@@ -34,6 +34,8 @@ def good_outcome() -> DemoOutcome:
         audit_altered="altered",
         audit_unknown="not-found",
         restarted_node_caught_up=True,
+        images_fetched=1_000,
+        batch_proven=True,
         seconds=1.0,
     )
 
@@ -59,6 +61,8 @@ def test_the_outcome_has_the_documented_fields_in_order() -> None:
         "audit_altered",
         "audit_unknown",
         "restarted_node_caught_up",
+        "images_fetched",
+        "batch_proven",
         "seconds",
     ]
     assert {
