@@ -271,8 +271,8 @@ class Demonstration:
         registration = read_registration(self._batch)
         if registration is None:
             raise CheckFailedError("the batch's folder does not name its registration")
-        stranger = ("--api", str(node.url), "--data-dir", "stranger")
-        stranger += ("--trust-network", str(self.network.record.wallet.genesis_file))
+        genesis = str(self.network.record.wallet.genesis_file)
+        stranger = ("--api", str(node.url), "--data-dir", "stranger", "--trust-network", genesis)
         fetched = self._answer("fetch", registration.batch.hex(), "--out", "fetched", *stranger)
         self.outcome.images_fetched = fetched["images"]
         self.say(

@@ -26,6 +26,7 @@ from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient
 from facechain.node.client.auditing.batch_labels import check_labels
 from facechain.node.client.auditing.registered_batch import read_registered_batch
 from facechain.node.client.batch import batch_reader
+from facechain.node.maintenance.prune import KEEP_MIN, prune_store
 from support.chain import SUBMITTER
 from support.commands import failure, output
 from support.pictures import make_picture
@@ -296,6 +297,14 @@ def test_refusals_write_nothing(register, capsys, tmp_path):
     ):
         found, said = failure(capsys, "fetch", *arguments)
         assert (found, text in said, Path("faces").exists()) == (code, True, False), said
+
+
+def test_pruned_node_gets_the_advice_to_ask_another(register, capsys, keeper):
+    batch = register("declared")
+    keeper.seal(KEEP_MIN + 1)
+    prune_store(keeper.node.chain.store, KEEP_MIN)
+    code, said = failure(capsys, "fetch", batch, "--out", "faces")
+    assert (code, "pruned" in said, "ask another node" in said) == (5, True, True)
 
 
 def test_changed_repeated_missing_and_foreign_rows_are_named(register):

@@ -1,0 +1,135 @@
+"""Produces portraits, registers them at one node, and fetches and proves them at a second one.
+
+Each size prints one JSON line. `fetch_ratio` is the time of `facechain fetch` over that of a plain aiohttp client that
+downloads, decodes and hashes the files from a static server. `audit_speed` is the speed of `audit --regenerate` over
+that of the bare generator. Their `_cpu` forms compare processor time, with the servers' for a download. Every program
+is timed with its start. `growth` is a command's time over its time for the first size.
+
+Run: PYTHONPATH=tests python tests/bench/bench_dataset.py [IMAGES ...] [--batches FOLDER] [--rounds N] [--no-audit]
+"""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from rounds import medians
+
+from facechain.cli.testnet.control_nodes import TrialNetwork
+from facechain.cli.testnet.process import clean_environment, facechain_command
+from support.trial import Trial
+
+FLOORS = (sys.executable, str(Path(__file__).with_name("dataset_floors.py")))
+
+
+def processor_seconds(pid):
+    """Return the processor time of a running process."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def timed(command, server=None):
+    """Run a command that must succeed. Return its figures and its output."""
+    begun, served = time.perf_counter(), processor_seconds(server) if server else 0
+    with subprocess.Popen(command, env=clean_environment(), stdout=subprocess.PIPE) as process:
+        printed = process.stdout.read()
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+    assert process.returncode == 0, (command, printed[-2_000:])
+    figures = {
+        "seconds": time.perf_counter() - begun,
+        "cpu_seconds": usage.ru_utime + usage.ru_stime,
+        "peak_mb": usage.ru_maxrss * 1_024 / 1e6,
+        **({"server_cpu_seconds": processor_seconds(server) - served} if server else {}),
+    }
+    return {name: round(value, 2) for name, value in figures.items()}, printed
+
+
+def measure_fetch(batch, group, out, options, node):
+    with subprocess.Popen([*FLOORS, "serve", batch / "images"], stdout=subprocess.PIPE, text=True) as server:
+        try:
+            plain, _ = timed(
+                [*FLOORS, "download", server.stdout.readline().strip(), batch / "images"], server.pid
+            )
+        finally:
+            server.terminate()
+    shutil.rmtree(out, ignore_errors=True)
+    fetch, printed = timed(facechain_command("fetch", group, "--out", str(out), *options), node.process.pid)
+    answer = json.loads(printed)
+    assert answer["downloaded"] == answer["registered"], answer
+    ours, theirs = (item["cpu_seconds"] + item["server_cpu_seconds"] for item in (fetch, plain))
+    return {
+        "fetch_ratio": round(fetch["seconds"] / plain["seconds"], 2),
+        "fetch_ratio_cpu": round(ours / theirs, 2),
+        "fetch": fetch,
+        "plain_client": plain,
+    }
+
+
+def measure_audit(folder, images, options):
+    bare, _ = timed([*FLOORS, "generate", str(images)])
+    lines = str(folder.with_name("audit.csv"))
+    audit, printed = timed(facechain_command("audit", str(folder), "--regenerate", "--out", lines, *options))
+    (answer,) = json.loads(printed)["batches"]
+    assert (answer["proven"], answer["reproduced"]) == (True, images), answer
+    return {
+        "audit_speed": round(bare["seconds"] / audit["seconds"], 2),
+        "audit_speed_cpu": round(bare["cpu_seconds"] / audit["cpu_seconds"], 2),
+        "audit": audit,
+        "bare_generator": bare,
+    }
+
+
+def measure(images, place, given):
+    batch, found = (given.batches or place) / f"portraits-{images}", {"bench": "dataset", "images": images}
+    if not batch.exists():
+        people = ("--generator", "portraits", "--count", str(images), "--per-person", "4", "--seed", "bench")
+        where = ("--out", str(batch), "--data-dir", str(place / "producer"), "--no-submit")
+        found["produce"], _ = timed(facechain_command("produce", *people, *where))
+        shutil.rmtree(place / "producer")
+    network = TrialNetwork.found(place / "network", count=2, mines=True)
+    with network.record.data_dir(network.nodes[1].name).config_file.open("a") as settings:
+        settings.write(f"fetched_images_mib = {images}\n")  # by default, 50,000 portraits do not fit
+    try:
+        network.start_all()
+        network.wait_connected()
+        trial, (miner, second) = Trial(network), network.nodes
+        group = trial.run("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1")["group"]
+        trial.wait_for_images(images)
+        network.kill(miner.name)  # mining would take a share of the cores
+        options = ("--api", str(second.url), "--data-dir", str(network.record.wallet.root), "--json")
+        found |= medians(
+            [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
+        )
+        return found | ({} if given.no_audit else measure_audit(place / "faces", images, options))
+    finally:
+        network.stop()
+
+
+def main():
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("sizes", nargs="*", type=int, metavar="IMAGES", default=[5_000, 50_000])
+    parser.add_argument(
+        "--batches", type=Path, metavar="FOLDER", help="keep the batches here, and reuse them"
+    )
+    parser.add_argument("--rounds", type=int, default=3, help="how often the downloads are timed")
+    parser.add_argument("--no-audit", action="store_true", help="time only the downloads")
+    given, first = parser.parse_args(), None
+    for images in given.sizes:
+        with tempfile.TemporaryDirectory(prefix="facechain-dataset-") as place:
+            found = measure(images, Path(place), given)
+        first = first or found
+        for name in found.keys() & {"fetch", "audit"}:
+            found[name]["growth"] = round(found[name]["seconds"] / first[name]["seconds"], 1)
+        print(json.dumps(found), flush=True)
+
+
+if __name__ == "__main__":
+    main()
