@@ -167,12 +167,12 @@ def _runtime_without_telemetry() -> ModuleType:
         runtime.disable_telemetry_events()  # for Windows' event tracing, and if the caller imported it earlier
     except (ImportError, AttributeError) as error:
         # Uninstalling one of its two packages deletes the files that they share, and may leave an empty module.
-        is_listed = bool(installed_onnx_runtimes())
+        listed = next(iter(installed_onnx_runtimes()), None)
         raise MissingPackageError(
-            f"ONNX Runtime is not installed{' completely' if is_listed else ''} ({error}), and anonymising "
+            f"ONNX Runtime is not installed{' completely' if listed else ''} ({error}), and anonymising "
             "and ONNX generators need it",
-            hint=onnx_runtime_repair_hint()
-            if is_listed
+            hint=f"install the package {listed} again; {onnx_runtime_repair_hint()}"
+            if listed
             else "install the package onnxruntime; that may need Python 3.14 or older (3.13 on an Intel Mac), and on "
             "systems without its wheels, a build of your own",
         ) from error

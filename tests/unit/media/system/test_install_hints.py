@@ -93,4 +93,4 @@ def test_an_emptied_onnx_runtime_is_a_missing_package(install, monkeypatch) -> N
     assert finding.state is CheckSeverity.PROBLEM
     with pytest.raises(MissingPackageError) as caught:
         runtime_version()
-    assert caught.value.hint == finding.cure
+    assert caught.value.hint.endswith(finding.cure)
