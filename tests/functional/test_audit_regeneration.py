@@ -121,6 +121,30 @@ def test_private_batch_is_proven_with_its_seed(node, capsys):
     assert "Proven:" in said(capsys, "audit", BATCH, "--regenerate", "--seed", RECIPE.seed.hex())
 
 
+def test_hash_of_an_encrypted_file_is_not_compared_and_does_not_fail(keeper, capsys):
+    seed = ("--seed", RECIPE.seed.hex())
+    size = ("--count", 2, "--micro-batch", 2, "--clusters", 1, "--cluster-by", "pixels")
+    said(
+        capsys,
+        "produce",
+        "--generator",
+        "portraits",
+        *size,
+        *seed,
+        "--encrypt",
+        "--out",
+        BATCH,
+        "--key",
+        "sam",
+        "--wait",
+        1,
+    )
+    with NodeClient() as client:
+        sealed = next(client.audit_batch(BATCH).batch.images()).record.file_hash.hex()
+    assert "not compared, because it is encrypted" in said(capsys, "audit", sealed, *seed)
+    assert "Proven:" in said(capsys, "audit", BATCH, *seed)
+
+
 def test_false_registration_by_another_key_does_not_fail_an_image(node, capsys):
     image = str(register(node, BATCH, 1, instead={0: photograph()}, model=b"x" * 32).files[0])
     register(node, Path("framed"), 1, instead={0: photograph()}, key=PRODUCER)

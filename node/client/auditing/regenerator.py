@@ -317,7 +317,13 @@ def _compare_portrait(recipe: PortraitRecipe, record: Record, image: AuditedImag
 
 def _pixel_hash_of(data: bytes) -> bytes | None:
     from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from ...keys.image_encryption import is_encrypted_image
 
+    if is_encrypted_image(data):
+        raise CheckFailedError(
+            "the file with this hash was not compared, because it is encrypted",
+            advice="audit the image itself",
+        )
     try:
         return pixel_hash(decode_image(data))
     except ImageRejected as error:
