@@ -16,8 +16,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
-from ....consensus.audit.combine_registrations import result_of
-from ....consensus.audit.extract_provenance import erased_by
 from ....consensus.audit.judgement import Result, TrustAnchors, not_found
 from ....consensus.audit.revocation import Cause
 from ....consensus.base.errors import ConsensusError, DecodeError
@@ -28,9 +26,9 @@ from ..base.asyncio_bridge import LoopThread, in_thread
 from ..base.errors import CheckFailedError, UsageError
 from ..batch.batch_rejection import BatchRejected
 from .audit import Audit
-from .batch_folder import IMAGES, FolderImage, FolderImages, find_folder_batch, is_misnamed
+from .batch_folder import IMAGES, FolderImage, FolderImages, find_folder_batch, is_fetched_part, is_misnamed
 from .batch_labels import check_labels
-from .batch_member_audit import is_file_of, member_audit, own_claim
+from .batch_member_audit import is_file_of, is_shown_gone, member_audit, own_claim
 from .batch_result import BatchAudit, ImageProblem
 from .bulk_audit import GROUP_MAX, Audited, audit_each
 from .bulk_inputs import each_input
@@ -124,7 +122,7 @@ def verify_batch_proof(
         on_image=on_image,
         on_progress=on_progress,
     )
-    batch = _read_proof(proof, trusted, keeper, headers)
+    batch = _read_proof(folder, proof, trusted, keeper, headers)
     thread = LoopThread(nullcontext())  # the caller's thread may run an event loop already
     try:
         return thread.run(auditor.audit(batch, folder))
@@ -133,7 +131,7 @@ def verify_batch_proof(
 
 
 def _read_proof(
-    proof: Path | bytes, trusted: bytes | None, keeper: TrustStore | None, headers: Path | None
+    folder: Path, proof: Path | bytes, trusted: bytes | None, keeper: TrustStore | None, headers: Path | None
 ) -> RegisteredBatch:
     name = str(proof) if isinstance(proof, Path) else "proof"
     try:
@@ -153,7 +151,7 @@ def _read_proof(
         batch = verify_batch(evidence, own)
     except ConsensusError as error:
         raise CheckFailedError(f"{name} is not valid: {error.message}") from error
-    if len(batch.parts) != batch.provenance.header.part_count:
+    if len(batch.parts) != batch.provenance.header.part_count and not is_fetched_part(folder, batch.id):
         raise UsageError(
             f"{name} proves only one of the batch's {batch.provenance.header.part_count} parts",
             advice="save the proof with `facechain audit FOLDER --proof FILE`",
@@ -366,11 +364,7 @@ def _may_be_absent(job: _Job) -> bool:
     """Return whether an image was withdrawn or erased. A node must show the signed statement."""
     if job.asked is None:
         return job.member.is_withdrawn or job.member.is_erased
-    claim = own_claim(job.member, job.asked.audit)
-    if claim is None or claim.story is None or job.asked.audit is None:
-        return False
-    stories = (item.story for item in job.asked.audit.claims)
-    return result_of(claim.reasons) is Result.WITHDRAWN or erased_by(claim.story, stories) is not None
+    return is_shown_gone(job.member, job.asked.audit)
 
 
 def _with_problem(audit: Audit, problem: ImageProblem, text: str) -> Audit:

@@ -69,13 +69,14 @@ async def find_folder_batch(
         NotFoundError: the node knows no such batch.
     """
 
-    async def read(batch: bytes | Sequence[bytes]) -> RegisteredBatch:
-        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
+    async def read(batch: bytes | Sequence[bytes], *, whole: bool = True) -> RegisteredBatch:
+        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=whole)
 
     named = await in_thread(_named_in, folder)
     if named is not None:
         with suppress(NotFoundError):  # it may have been registered again, or on another network too
-            return await read(named.parts if len(named.parts) > 1 else named.parts[0])
+            whole = not await in_thread(is_fetched_part, folder, named.parts[0])
+            return await read(named.parts if len(named.parts) > 1 else named.parts[0], whole=whole)
     records = await in_thread(_read_if_possible, folder / "records.bin", MAX_BATCH_PROOF_BYTES)
     nearest = None
     for record in (records[-RECORD_BYTES:], records[:RECORD_BYTES]) if len(records) >= RECORD_BYTES else ():
@@ -90,6 +91,12 @@ async def find_folder_batch(
         where = "" if named is None else f"; the folder names network {named.network_id.hex()}"
         raise NotFoundError(f"the batch in {folder} is not on this node's chain{where}")
     return nearest
+
+
+def is_fetched_part(folder: Path, part: bytes) -> bool:
+    """Return whether a folder was fetched by the id of `part`, and so does not claim to hold the other parts."""
+    named = _named_in(folder)
+    return named is not None and named.batch == part and not (folder / "batch.json").exists()
 
 
 def is_misnamed(folder: Path, batch: RegisteredBatch) -> bool:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from ....consensus.audit.combine_registrations import Result, result_of
 from ....consensus.audit.evidence_verification import Subject
+from ....consensus.audit.extract_provenance import erased_by
 from ....consensus.audit.judgement import judgement_of
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from ....consensus.audit.sibling_proofs import restate_checks
@@ -31,6 +32,15 @@ def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:
         ),
         None,
     )
+
+
+def is_shown_gone(member: BatchMember, asked: Audit | None) -> bool:
+    """Return whether the audit of its pixel hash shows that exactly this record was withdrawn, or its file erased."""
+    claim = own_claim(member, asked)
+    if claim is None or claim.story is None or asked is None:
+        return False
+    stories = (item.story for item in asked.claims)
+    return result_of(claim.reasons) is Result.WITHDRAWN or erased_by(claim.story, stories) is not None
 
 
 def member_audit(
