@@ -81,7 +81,11 @@ class DataCard:
 
 
 def write_card(folder: Path, card: DataCard) -> None:
-    """Write the card of a folder whose table is complete. `add_registration` fills in its last section."""
+    """Write the card of a folder whose table is complete. `add_registration` fills in its last section.
+
+    What a user wrote below an earlier card is kept.
+    """
+    below = (read_text(folder / CARD_FILE, CARD_BYTES_MAX) or "").partition(_END)[2] or "\n"
     by_meaning: dict[str, list[str]] = {}
     for name, meaning in card.columns.items():
         by_meaning.setdefault(meaning, []).append(f"`{name}`" if name.isidentifier() else _as_text(name))
@@ -99,7 +103,7 @@ def write_card(folder: Path, card: DataCard) -> None:
         ),
         _section("This batch is not registered yet. Its author can register it with `facechain submit`."),
     ]
-    write_file(folder / CARD_FILE, "\n".join(lines).encode(errors="replace") + b"\n")
+    write_file(folder / CARD_FILE, ("\n".join(lines) + below).encode(errors="replace"))
 
 
 def add_registration(

@@ -52,12 +52,14 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
 def write_data_set(
     folder: Path, batch: RegisteredBatch, images: Sequence[BatchMember], names: Mapping[str, str]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Write the table and the card for those images that have a file in `names`, keeping columns that a user added.
+    """Write the table and the card for those images that have a file in `names`, keeping what a user added.
 
     Return the labels that came from the chain, and the registered labels that the table lacks.
     """
     chain, derived, added = ChainLabels(batch), dict[str, object](), dict[str, object]()
-    earlier = {image_stem(row): row for row in read_metadata(folder)}
+    table = list(read_metadata(folder))
+    earlier = {image_stem(row): row for row in table}
+    stems = {image.stem for image in batch.images()} if table else set()
 
     def rows() -> Iterator[dict[str, object]]:
         for image in images:
@@ -70,6 +72,7 @@ def write_data_set(
                 derived.update(labels)
                 added.update(others)
                 yield row | others
+        yield from (row for row in table if image_stem(row) not in stems)
 
     write_metadata(folder, rows())
     missing = tuple(name for name in chain.committed if name not in added)

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING
 
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import UNVOUCHED_TEXT
-from ....consensus.audit.revocation import IMAGE_WITHDRAWAL_CAUSES, Cause
+from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.table import IMAGES
 from ....media.errors import FileRejected
 from ....media.files.image_finder import join_names
 from ..auditing.audit import audit_hash
+from ..auditing.batch_member_audit import is_shown_gone, own_claim
 from ..auditing.registered_batch import read_registered_batch
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ExitCode, RefusedError, UsageError
@@ -56,10 +57,9 @@ async def fetch_batch(
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
-        deleted = sorted(gone.keys() & files.earlier.keys())
-        for stem in deleted:
+        for stem in sorted(gone.keys() & files.earlier.keys()):
             await _confirm_gone(client, gone[stem], keeper)
-            files.remove(gone[stem])
+            await in_thread(files.remove, gone[stem])
         obstacles = await gather_images(client, wanted, files)
         labels, missing_labels = await in_thread(write_data_set, folder, batch, wanted, files.saved)
     except FileRejected as error:
@@ -91,7 +91,7 @@ async def fetch_batch(
         failed=dict(sorted((files.failed | forged).items())),
         labels=labels,
         missing_labels=missing_labels,
-        warnings=tuple(_warnings(batch, sorted(files.rejected), deleted, obstacles)),
+        warnings=tuple(_warnings(batch, files, obstacles)),
     )
 
 
@@ -120,31 +120,31 @@ async def _confirm_gone(client: NodeApi, image: BatchMember, keeper: TrustStore 
     found = await audit_hash(
         client, image.record.pixel_hash, trusted=image.part.provenance.network_id, keeper=keeper
     )
-    for claim in () if found.judgement is None else found.judgement.claims:
-        is_withdrawn = any(reason.cause in IMAGE_WITHDRAWAL_CAUSES for reason in claim.reasons)
-        if (
-            claim.voucher is not None
-            and claim.story is not None
-            and (is_withdrawn or claim.story.erasure_requests)
-        ):
-            return
+    claim = own_claim(image, found)
+    if claim is not None and claim.voucher is not None and is_shown_gone(image, found):
+        return
     raise CheckFailedError(
         f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
         advice="ask another node",
     )
 
 
-def _warnings(
-    batch: RegisteredBatch, rejected: Sequence[str], deleted: Sequence[str], obstacles: Sequence[str]
-) -> Iterator[str]:
+def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:
     header = batch.provenance.header
     yield from (reason.text for reason in batch.reasons)
     if len(batch.parts) < header.part_count:
         yield f"this is part {header.part_index + 1} of {header.part_count}; the whole batch is {header.group.hex()}"
     for author in batch.authors[1:]:
         yield f"some parts were registered by another key: {author.hex()}"
-    if rejected:
-        yield f"the node sent wrong files, which were discarded: {join_names(rejected)}"
-    if deleted:
-        yield f"these images were withdrawn or erased, and are now deleted from the folder: {join_names(deleted)}"
+    for names, text in (
+        (files.rejected, "the node sent wrong files, which were discarded"),
+        (files.replaced, "these files were changed or damaged, and are now the registered ones again"),
+        (files.deleted, "these images were withdrawn or erased, and are now deleted from the folder"),
+        (
+            files.spared,
+            "these files are named after withdrawn or erased images, but differ and were not deleted",
+        ),
+    ):
+        if names:
+            yield f"{text}: {join_names(sorted(names))}"
     yield from (f"the missing portraits cannot be generated: {obstacle}" for obstacle in obstacles)

@@ -61,18 +61,21 @@ class ImageFiles:
         self._folder = folder
         self._on_count = on_count
         self._lock = threading.Lock()
-        self.earlier = {
-            path.stem: path.name
-            for path in folder.iterdir()
-            if path.suffix in IMAGE_SUFFIXES and path.is_file()
-        }
-        """The files that were there before this run. Like the other collections, it goes by the name without suffix."""
+        self.earlier: dict[str, list[str]] = {}
+        """The files that were there before this run. Like the other mappings, it goes by the name without suffix."""
+        for path in folder.iterdir():
+            if path.suffix in IMAGE_SUFFIXES and path.is_file():
+                self.earlier.setdefault(path.stem, []).append(path.name)
         self.saved: dict[str, str] = {}
         self.counts: Counter[Origin | Match] = Counter()
         self.failed: dict[str, str] = {}
         """Why an image's registration is false."""
         self.rejected: set[str] = set()
         """The images for which the node sent another file than the registered one."""
+        self.replaced: list[str] = []
+        self.deleted: list[str] = []
+        self.spared: list[str] = []
+        """The files that have the name of a withdrawn or erased image, but other pixels."""
 
     def lacking(self, images: Sequence[BatchMember]) -> list[BatchMember]:
         """Return those of the images that are still to be fetched."""
@@ -81,12 +84,10 @@ class ImageFiles:
     def keep(self, images: Sequence[BatchMember]) -> None:
         """Accept those files of an earlier run that are intact."""
         for image in images:
-            name = self.earlier[image.stem]
-            data = read_file(f"{self._folder}/{name}", MAX_FILE_BYTES)
-            if (
-                match := _match(image, data, None, is_same_file=file_hash(data) == image.record.file_hash)
-            ) is not None:
-                self._count(image, name, Origin.KEPT, match)
+            for name in self.earlier[image.stem]:
+                if (match := self._match_file(image, name)) is not None:
+                    self._count(image, name, Origin.KEPT, match)
+                    break
 
     def add_downloads(self, images: Sequence[BatchMember], files: Sequence[bytes]) -> None:
         """Check and save the files that a node sent. An empty file is one that it lacks."""
@@ -112,13 +113,24 @@ class ImageFiles:
             self._save(image, data, Origin.GENERATED, match)
 
     def remove(self, image: BatchMember) -> None:
-        """Delete the file of an earlier run."""
-        (self._folder / self.earlier[image.stem]).unlink(missing_ok=True)
+        """Delete the image's file of an earlier run. A file with other pixels is the user's, and stays."""
+        for name in self.earlier[image.stem]:
+            if self._match_file(image, name) is None:
+                self.spared.append(name)
+            else:
+                (self._folder / name).unlink(missing_ok=True)
+                self.deleted.append(name)
+
+    def _match_file(self, image: BatchMember, name: str) -> Match | None:
+        data = read_file(f"{self._folder}/{name}", MAX_FILE_BYTES)
+        return _match(image, data, None, is_same_file=file_hash(data) == image.record.file_hash)
 
     def _save(self, image: BatchMember, data: bytes, origin: Origin, match: Match) -> None:
         found = format_of(data) or JPEG
         name = f"{image.stem}.{'jpg' if found is JPEG else found.name.lower()}"
         write_file(f"{self._folder}/{name}", data, durability=Durability.NONE)
+        if name in self.earlier.get(image.stem, ()):
+            self.replaced.append(name)
         self._count(image, name, origin, match)
 
     def _count(self, image: BatchMember, name: str, origin: Origin, match: Match) -> None:
