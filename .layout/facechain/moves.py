@@ -816,6 +816,8 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
         "cli.production.privacy_report",
     ),
     "cli.role_proof": ("cli.output_formatting.role_proof", "node.client.auditing.role_proof"),
+    "gan.batch.data_card": ("media.dataset.card",),
+    "gan.faces.metadata_table": ("media.dataset.table", "media.portraits.labels"),
     "node.api.object_handlers": ("node.api.handlers.bulk_uploads", "node.api.handlers.upload_policy"),
     "consensus.detection": (
         "media.verdict.metadata_signals",

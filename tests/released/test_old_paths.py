@@ -180,3 +180,13 @@ def test_a_module_runs_by_its_old_path() -> None:
     command = [sys.executable, "-m", "facechain.node.config"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_table_of_a_batch_is_written_by_the_paths_of_df6eb01(tmp_path: Path) -> None:
+    from facechain.gan.batch.data_card import CARD_FILE
+    from facechain.gan.faces.metadata_table import FILE_NAME, METADATA_FILE, requested_columns, write_metadata
+    from facechain.gan.faces.portrait_options import PortraitOptions
+
+    write_metadata(tmp_path, [{FILE_NAME: "a.png", **requested_columns(bytes(32), 0, PortraitOptions())}])
+    assert (tmp_path / METADATA_FILE).read_text().startswith('{"file_name":"a.png","person":0,')
+    assert CARD_FILE == "README.md"
