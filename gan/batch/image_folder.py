@@ -61,8 +61,8 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     says whether the subfolders do. With None, that is guessed from their names.
 
     Raises:
-        DatasetError: there is no image, the first one cannot be decoded, a table is malformed, or the folder has
-            images that must not be published as generated.
+        DatasetError: there is no image, the first one cannot be decoded, or the folder has images that must
+            not be published as generated.
     """
     if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
         path /= IMAGES

@@ -50,14 +50,18 @@ class LabelTables:
     def __init__(self, statistics: IngestStatistics) -> None:
         self._statistics = statistics
         self._tables: dict[str, list[_Row]] = {}
+        self._names: dict[str, None] = {}
         self._problems: defaultdict[str, list[str]] = defaultdict(list)
 
     def take(self, file: File) -> bool:
-        """Read `file` if it is a label table, and return whether it is.
+        """Read `file` if it is a label table, and return whether it is used. Nothing of a malformed one is used."""
+        try:
+            return self._read(file)
+        except DatasetError as error:
+            self._statistics.remarks.append(f"warning: the labels of a table are left out: {error}")
+            return False
 
-        Raises:
-            DatasetError: the table is malformed.
-        """
+    def _read(self, file: File) -> bool:
         name = PurePosixPath(file.path).name.lower()
         if not _TABLE_NAME.fullmatch(name):
             if _OTHER_TABLE.fullmatch(name):
@@ -71,16 +75,18 @@ class LabelTables:
                 f"{file.path}, which starts with {first_line(file)[:80]!r}"
             )
             return False
-        self._tables[file.path] = rows
+        names = self._names | dict.fromkeys(name for row in rows for name in row.cells)
+        if len(names) > MAX_COLUMNS:
+            raise DatasetError(
+                f"with {file.path} there are {len(names):,} columns; the limit is {MAX_COLUMNS}"
+            )
+        self._tables[file.path], self._names = rows, names
         self._statistics.tables += 1
         return True
 
     def columns(self, paths: Sequence[str]) -> dict[str, list[object]]:
         """Return each column by its name in lower case, with a value or None for each of the images `paths`."""
-        names = dict.fromkeys(name for rows in self._tables.values() for row in rows for name in row.cells)
-        if len(names) > MAX_COLUMNS:
-            raise DatasetError(f"the label tables have {len(names):,} columns; the limit is {MAX_COLUMNS}")
-        columns: dict[str, list[object]] = {name: [None] * len(paths) for name in names}
+        columns: dict[str, list[object]] = {name: [None] * len(paths) for name in self._names}
         unlisted = set(range(len(paths)) if self._tables else ())
         for table, row, index in self._matches(paths):
             unlisted.discard(index)

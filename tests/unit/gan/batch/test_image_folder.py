@@ -160,13 +160,21 @@ def test_tables_give_the_same_labels_however_they_were_saved(name, content):
         ("labels.csv", b"file,person\na.png,Lee, Ann\n", "line 2 has more cells"),
         ("labels.csv", b"file,age,Age\na.png,1,2\n", "two columns named 'age'"),
         ("metadata.jsonl", b"\n[1]", "line 2 is not a JSON object"),
+        pytest.param(
+            "metadata.jsonl",
+            json.dumps(dict.fromkeys(["file", *range(257)], "a.png")).encode(),
+            "257 columns",
+            id="wide",
+        ),
     ],
 )
-def test_a_malformed_table_is_refused(name, content, words):
+def test_a_malformed_table_is_left_out_with_a_warning(name, content, words):
     save("a.png")
     (FACES / name).write_bytes(content)
-    with pytest.raises(DatasetError, match=words):
-        table()
+    (FACES / "metadata.csv").write_text("file,smile\na.png,1")
+    assert table() == {"smile": [1]}
+    warning = open_image_folder(FACES).statistics.remarks[0]
+    assert all(part in warning for part in ("warning:", name, words))
 
 
 def test_a_table_labels_only_its_own_folder_and_what_does_not_fit_is_reported():
