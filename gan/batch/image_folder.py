@@ -93,7 +93,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         width=size[1],
         height=size[0],
         statistics=statistics,
-        terms=combined_terms(terms),
+        terms=combined_terms([*terms, *_terms_behind_links(path, names)]),
         labels=_labels(columns, names, statistics, folders_are_people=folders_are_people),
     )
 
@@ -106,6 +106,15 @@ def _records_above(path: Path) -> dict[str, File]:
     )
     parent = (path if path.name == IMAGES else real).parent
     return {name: one_file(parent / name) for name in names if (parent / name).is_file()}
+
+
+def _terms_behind_links(root: Path, names: Sequence[str]) -> Iterator[str | None]:
+    """Yield the terms that are recorded where the symbolic links among the images `names` lead."""
+    paths = (root / name for name in (names if root.is_dir() else ()))
+    for folder in {path.resolve().parent for path in paths if path.is_symlink()}:
+        yield from map(terms_in, _records_above(folder).values())
+        if (folder / STAGE_FILE).is_file():
+            yield terms_in(one_file(folder / STAGE_FILE))
 
 
 def _labels(

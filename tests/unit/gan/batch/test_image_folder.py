@@ -236,3 +236,11 @@ def test_the_terms_of_every_part_are_kept_with_the_restriction_first():
     for path in (FACES, zipped()):
         assert open_image_folder(path).terms == f"{CELEBA_TERMS}; other images: CC0"
     assert open_image_folder(FACES / "b/images").terms == CELEBA_TERMS
+
+
+@pytest.mark.parametrize("name", ["0.png", "images/0.png"])
+def test_a_selection_of_links_keeps_the_terms_of_its_images(name):
+    save(name, root=Path("made"))
+    write_stages(Path("made"), [make_record(StageType.TRAINING, "m", {"terms": CELEBA_TERMS}, source=None)])
+    (FACES / "best.png").symlink_to(f"../made/{name}")
+    assert open_image_folder(FACES).terms == CELEBA_TERMS
