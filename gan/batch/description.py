@@ -39,6 +39,8 @@ class BatchDescription:
     """The generator's file, or the folder of images."""
     generator_sha256: str | None
     """None for a folder."""
+    listing_digest: str | None
+    """The `ImageFolder.listing_digest` of a folder, and None for a generator."""
     model: str | None
     """The model's name and version, if the user declared them."""
     terms: str | None
@@ -66,6 +68,7 @@ class BatchDescription:
         return cls(
             source=source.loaded.path.resolve(),
             generator_sha256=None if source.generator is None else source.generator.digest.hex(),
+            listing_digest=source.loaded.listing_digest() if isinstance(source.loaded, ImageFolder) else None,
             model=None if source.model is None else source.model.label,
             terms=source.terms,
             options=options.for_source(source.loaded),
@@ -181,6 +184,7 @@ def _choices(description: BatchDescription) -> dict[str, object]:
     options, reference = description.options, description.reference
     return {
         "the source": description.generator_sha256 or description.source,
+        "the files or labels of --images": description.listing_digest,
         "--count": options.count,
         "--first": options.first,
         "--seed": options.seed,

@@ -6,6 +6,7 @@ would show them on white. People and labels come from the folder's tables and su
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -52,6 +53,11 @@ class ImageFolder:
     people: PeopleRule = PeopleRule.TABLES_OR_GUESS
     """How the release filter decides who is in each of its reference faces."""
     labels: FolderLabels = field(default_factory=FolderLabels)
+    file_sizes: tuple[int, ...] = ()
+
+    def listing_digest(self) -> str:
+        """Return a hash of the images' names, file sizes and labels, by which a later run notices a change."""
+        return hashlib.sha256(ascii((self.names, self.file_sizes, self.labels)).encode()).hexdigest()
 
 
 def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> ImageFolder:
@@ -66,7 +72,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     """
     if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
         path /= IMAGES
-    statistics, names, size = IngestStatistics(), [], None
+    statistics, names, file_sizes, size = IngestStatistics(), [], [], None
     tables, above = LabelTables(statistics), _records_above(path)
     terms = [terms_in(file) for file in above.values()]
     if METADATA_FILE in above and above.keys() & {BATCH_FILE, REGISTRATION_FILE}:
@@ -75,6 +81,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         if _is_image(file):
             size = size or decode_image(file.path, file.read(), None).shape
             names.append(file.path)
+            file_sizes.append(file.size_bytes)
         elif not tables.take(file):
             check_other_file(file)
             terms.append(terms_in(file))
@@ -90,6 +97,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
     return ImageFolder(
         path=path,
         names=tuple(names),
+        file_sizes=tuple(file_sizes),
         width=size[1],
         height=size[0],
         statistics=statistics,

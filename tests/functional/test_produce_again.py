@@ -1,0 +1,32 @@
+"""A second `produce` does not register what the user has since corrected, or has kept private."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from support.cluster_charts import skip_charts
+from support.commands import output
+from support.onnx_generators import write_portraits
+
+FACES = ("--generator", "p.onnx", "--count", "4")
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_with_a_generator(tmp_path, monkeypatch, keeper):
+    monkeypatch.chdir(tmp_path)
+    skip_charts(monkeypatch)
+    write_portraits(Path("p.onnx"))
+
+
+def test_a_waiting_batch_is_not_registered_for_a_folder_that_has_changed(capsys, silent):
+    output(capsys, "generate", *FACES, "--out", "faces")
+    command = ("produce", "--images", "faces", "--model", "m", "--out", "batch", "--key", "sam")
+    assert run([*command, "--api", silent, "--timeout", "0.1"]) != 0
+    Path("faces/labels.csv").write_text("file,hat\n00000000.png,1")
+    assert run(list(command)) == 3
+    assert "differs in the files or labels of --images" in capsys.readouterr().err
+    Path("faces/labels.csv").unlink()
+    shutil.copytree(Path("faces").rename("backup"), "faces")
+    assert output(capsys, *command)["receipt"]
