@@ -380,6 +380,7 @@ def _open_producer(
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.seed_store import SeedStore
+    from ...node.client.submitting.outbox import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks, is_on_ray = making.watermark.open(), cluster.engine == "ray"
@@ -404,6 +405,7 @@ def _open_producer(
             description=description,
             source=source,
             seeds=SeedStore(folder=data_dir.seeds),
+            was_submitted_privately=Outbox.of(data_dir).keeps_seed_private,
             names_folder=data_dir.names,
             draws_seeds=asked.seed is None,
             store=store,

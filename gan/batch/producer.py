@@ -30,12 +30,13 @@ from .private_names import keep_names
 from .produce import FitClusters, ProducedBatch, produce
 from .ray_engine import open_ray_engine
 from .release_filter import ReferenceFilter
-from .seed_store import SeedStore, SeedUse
+from .seed_store import SeedStore, SeedUse, has_private_batch
 from .selection import Progress
 from .source import BatchSource
 from .unfinished_run import UnfinishedRun, open_run, unfinished_folder
 
 NAMES_SHOWN: Final = 10
+PRIVATE_SEED: Final = "a private batch has this seed. A public batch publishes it, so that anyone can generate the private images"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +49,8 @@ class BatchProducer:
     description: BatchDescription
     source: BatchSource
     seeds: SeedStore
+    was_submitted_privately: Callable[[bytes], bool] = lambda _: False
+    """Says of a seed's commitment whether the author has submitted it with private batches only."""
     names_folder: Path | None = None
     """Where to keep the names that a private batch from a folder omits."""
     draws_seeds: bool
@@ -108,7 +111,7 @@ class BatchProducer:
         seed = stopped or (secrets.token_bytes(SEED_BYTES) if is_drawn else self.description.options.seed)
         description = self.description.with_seed(seed)
         if self.has_seed:
-            self._guard_seed(seed)
+            self._guard_seed(seed, run.out)
         if stopped is None:
             self._warn_of_repeats(seed)
             run.begin(description, is_seed_drawn=is_drawn)
@@ -127,7 +130,7 @@ class BatchProducer:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)
 
-    def _guard_seed(self, seed: bytes) -> None:
+    def _guard_seed(self, seed: bytes, out: Path) -> None:
         """Keep the seed of a private batch, and refuse to publish one that was kept."""
         options = self.description.options
         if not options.public:
@@ -136,15 +139,31 @@ class BatchProducer:
                 self.on_message(
                     "warning: a public batch was made from this seed. Anyone who has that batch can generate this one"
                 )
+        elif options.first:
+            self._guard_extension(seed, out)
         elif self.seeds.private_seed(seed_commitment(seed)) is not None:
-            risk = "a private batch has this seed. A public batch publishes it, so that anyone can generate the private images"
             # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
-            if options.first or options.is_seed_random is not False:
+            if options.is_seed_random is not False:
                 raise ConfigError(
-                    risk,
+                    PRIVATE_SEED,
                     hint=f"add --private. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
                 )
-            self.on_message(f"warning: {risk}")
+            self.on_message(f"warning: {PRIVATE_SEED}")
+
+    def _guard_extension(self, seed: bytes, out: Path) -> None:
+        """Refuse to add public people to a private batch. Release 0.5.0 and `submit --private` keep no seed file."""
+        commitment = seed_commitment(seed)
+        if (
+            self.seeds.private_seed(commitment) is not None
+            or self.was_submitted_privately(commitment)
+            or has_private_batch(out.parent, commitment)
+        ):
+            raise ConfigError(PRIVATE_SEED, hint="add --private")
+        if not self.seeds.uses(seed):
+            self.on_message(
+                "warning: this batch publishes a seed that is new to this data directory. If its earlier batch is "
+                "private, stop and add --private"
+            )
 
     def _keep_names(self, out: Path, indices: Sequence[int]) -> str | None:
         folder = self.source.loaded

@@ -17,7 +17,10 @@ from pathlib import Path
 
 from ...consensus.statement import seed_commitment
 from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ..errors import ConfigError
+from ..errors import ConfigError, ProducerError
+from ..json_files import read_document
+from ..provenance_records import StageRecord
+from .folder import BATCH_FILE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,3 +92,14 @@ class SeedStore:
     def _create(self) -> None:
         for folder in (self.folder.parent, self.folder):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+
+
+def has_private_batch(parent: Path, commitment: bytes) -> bool:
+    """Return whether a batch folder in `parent` is private, and has the seed with this commitment."""
+    for folder in parent.glob("*"):
+        with suppress(OSError, ProducerError, KeyError, TypeError):
+            batch = read_document(folder / BATCH_FILE) or {}
+            stages = map(StageRecord.from_json, () if batch["public"] else batch["stages"])
+            if any(("seed_commitment", commitment.hex()) in stage.details for stage in stages):
+                return True
+    return False

@@ -30,3 +30,26 @@ def test_a_waiting_batch_is_not_registered_for_a_folder_that_has_changed(capsys,
     Path("faces/labels.csv").unlink()
     shutil.copytree(Path("faces").rename("backup"), "faces")
     assert output(capsys, *command)["receipt"]
+
+
+def extend(seed, *options):
+    return run(["produce", *FACES, "--no-submit", "--seed", seed, "--first", "4", "--out", "more", *options])
+
+
+def test_first_does_not_publish_a_seed_that_submit_kept_private(capsys):
+    seed = output(capsys, "produce", *FACES, "--no-submit", "--out", "batch")["seed"]
+    output(capsys, "submit", "--batch", "batch", "--key", "sam", "--private")
+    assert extend(seed) == 3
+    assert "a private batch has this seed" in capsys.readouterr().err
+    output(capsys, "submit", "--batch", "batch", "--key", "sam")
+    assert extend(seed) == 0
+
+
+def test_first_recognises_a_private_batch_of_another_data_directory_or_warns(capsys):
+    made = output(
+        capsys, "produce", *FACES, "--no-submit", "--private", "--out", "batch", "--data-dir", "other"
+    )
+    assert extend(made["seed"]) == 3
+    assert "a private batch has this seed" in capsys.readouterr().err
+    assert extend(made["seed"], "--out", "elsewhere/more") == 0
+    assert "stop and add --private" in capsys.readouterr().err

@@ -270,6 +270,15 @@ class Outbox:
         found = [OutboxBatch(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
+    def keeps_seed_private(self, commitment: bytes) -> bool:
+        """Return whether batches were submitted from the seed with this commitment, and all of them as private."""
+        are_public = set()
+        for group in self.groups():
+            with suppress(CheckFailedError, OSError):
+                if (draft := group.draft()).seed_commitment == commitment:
+                    are_public.add(draft.public)
+        return are_public == {False}
+
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
         """Return the ids of the statements into which a large batch was split.
 
