@@ -163,7 +163,7 @@ def test_tables_give_the_same_labels_however_they_were_saved(name, content):
         pytest.param(
             "metadata.jsonl",
             json.dumps(dict.fromkeys(["file", *range(257)], "a.png")).encode(),
-            "257 columns",
+            "the limit is 256",
             id="wide",
         ),
     ],
