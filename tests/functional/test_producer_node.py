@@ -6,6 +6,7 @@ import json
 import re
 import signal
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from urllib.request import urlopen
@@ -16,9 +17,10 @@ from facechain.cli.main import run
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from support.chain import STRANGER, SUBMITTER
-from support.commands import failure
+from support.commands import failure, output
 from support.onnx_generators import write_portraits
 from support.statements import rotation
+from support.submitting import serve
 
 COMMAND = ("produce", "--generator", "p.onnx", "--count", "4", "--out", "out", "--key", "sam")
 
@@ -111,6 +113,13 @@ def test_one_batch_waits_for_an_absent_node_and_is_never_deleted(produce, clock,
     assert registered(keeper) == waiting
 
 
+def test_nothing_is_signed_while_the_node_catches_up(produce, keeper, monkeypatch):
+    syncing = replace(keeper.node.status(), syncing=True)
+    monkeypatch.setattr(keeper.node, "status", lambda: syncing)
+    assert "still catching up" in produce("--batches", "1")[1]
+    assert keeper.node.chain.tree.tip.height == 0
+
+
 def disk_full(*_, **__):
     raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -130,6 +139,15 @@ def test_round_goes_on_after_a_full_disk_and_an_exhausted_quota(produce, clock, 
     assert (log.count("No space left"), log.count("4 files of out/batch-000001 are not uploaded")) == (2, 1)
     assert made["receipt"]["objects"]["sent"] == 4
     assert (registered(keeper), folders()) == (written(), ["batch-000001"])
+
+
+def test_failed_tries_leave_no_marked_images_in_the_store(produce, clock, data_dir, capsys):
+    output(capsys, "certificate", "new", "Lab")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("facechain.gan.batch.produce.write_records", disk_full)
+        clock.actions = [patch.undo]
+        assert len(produce("--batches", "1", "--mark")[0]) == len(clock.pauses) == 1
+    assert sorted(path.name for path in data_dir.glob("images/*/*")) == written()
 
 
 @pytest.mark.parametrize("privacy", [(), ("--encrypt",)])
@@ -152,6 +170,17 @@ def test_uncounted_round_is_not_registered_again_after_a_move_and_a_key_rotation
     assert registered(keeper) == before
     # Only the key that encrypted the files can check their upload.
     assert (len(made), "belongs to key sam" in log) == ((0, True) if privacy else (1, False))
+
+
+def test_batch_that_the_chain_lost_is_sent_again(produce, monkeypatch, tmp_path):
+    produce("--batches", "1")
+    emptied = serve(monkeypatch, tmp_path / "other-objects")
+    try:
+        emptied.node.blocks_after_submit = 1
+        produce("--batches", "2")
+        assert registered(emptied) == written()
+    finally:
+        emptied.__exit__(None, None, None)
 
 
 def test_stopped_round_with_other_options_and_damaged_batch_are_made_anew(produce, keeper):

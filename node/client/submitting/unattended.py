@@ -59,8 +59,12 @@ class UnattendedSubmitter:
         Raises:
             ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
         """
+        if (await client.status()).syncing:  # it may not know yet that the batch is registered
+            raise RefusedError(f"the node at {client.api} is still catching up")
         lineage = (self.key.public, *await predecessors(client, self.key.public))
-        delivery = DeliveryOptions(timeout_seconds=self.timeout_seconds, on_progress=lambda *_: None)
+        delivery = DeliveryOptions(
+            timeout_seconds=self.timeout_seconds, on_progress=lambda *_: None, on_warning=self._warn
+        )
         await self._resend_lost(client, path.absolute(), delivery)
         folder = await in_thread(load_batch, path, delivery["on_progress"], skip_damaged=False)
         submitter = Submitter(
