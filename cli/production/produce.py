@@ -189,7 +189,6 @@ class _ProducerOptions:
     epilog=examples(
         "facechain produce --generator portraits --count 1000 --out batch/ --key alice --wait 1",
         "facechain produce --generator portraits --every 10m --out batches/ --key alice",
-        "facechain produce --generator run/ --reference faces.zip --out batch/ --no-submit",
         "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
 )
