@@ -7,6 +7,8 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.main import run
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN
 from support.commands import output
@@ -119,3 +121,41 @@ def test_nothing_is_sent_to_another_network_or_a_node_that_is_behind(
     behind = replace(node.status(), syncing=True)
     monkeypatch.setattr(node, "status", lambda: behind)
     assert resumed(capsys) == []
+
+
+def test_an_erasure_is_not_repeated_on_another_network(folder, other_branch, data_dir, tmp_path, capsys):
+    output(capsys, "erase", FIRST, "--key", "sam", "--wait", "1")
+    (data_dir / "genesis.json").unlink()
+    node = other_branch(max_statements=99).node
+    assert output(capsys, *submit(images(tmp_path / "more", 4), "--wait", "1"))["objects"] == {"sent": 4}
+    with node.chain.snapshot() as chain:
+        assert not node.chain.erasures.since(chain, 0)
+
+
+@pytest.mark.parametrize("situation", ["killed", "unpublished", "rate-limited"])
+def test_a_resumed_upload_leaves_out_what_was_erased_from_elsewhere(
+    keeper, data_dir, tmp_path, capsys, *, monkeypatch, situation
+):
+    options = ["--unpublished"] if situation == "unpublished" else []
+    output(capsys, *submit(images(tmp_path / "images"), "--wait", "1", *options))
+    for path in (*data_dir.glob("outbox/groups/*/receipt.json"), *stored(tmp_path / "objects")):
+        path.unlink()
+    output(
+        capsys, "erase", FIRST, "--key", str(data_dir / "keys/sam.pem"), "--data-dir", str(tmp_path / "desk")
+    )
+    sent = []
+
+    async def record(_client, *arguments):
+        """Note what leaves the client, which a node would refuse only after it has arrived."""
+        sent.extend(arguments[-1])
+        return len(arguments[-1])
+
+    async def refuse(*_):
+        raise NodeRefused("rate-limited", "too many requests", retry_after_seconds=1)
+
+    monkeypatch.setattr(NodeApi, "put_references" if options else "put_objects", record)
+    if situation == "rate-limited":
+        monkeypatch.setattr(NodeApi, "find", refuse)
+    resumed(capsys)
+    others = [] if situation == "rate-limited" else [make_picture(1), make_picture(2)]
+    assert set(sent) == {item.file_hash if options else item.data for item in others}

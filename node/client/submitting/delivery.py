@@ -103,7 +103,6 @@ class BatchDelivery:
         batch's author is among them, the first of them signs, and statements by any of them are reused.
         """
         self._lineage = lineage
-        self._erasures = PendingErasures(outbox.root)
         self._with_objects = with_objects
         self._client = client
         self._outbox = outbox
@@ -165,6 +164,7 @@ class BatchDelivery:
         """Load the batch from the outbox, and split it into parts that each fit into one statement."""
         self.draft = self._bind_to_network(genesis)
         self.genesis = genesis
+        self._erasures = [PendingErasures(self._outbox.root, scope) for scope in (None, genesis.network_id)]
         # Encrypted files are tied to their author's key, so a successor cannot take them over.
         is_inherited = self.draft.author in self._lineage and not self.draft.sealed
         self._keys = self._lineage if is_inherited else (self.draft.author,)
@@ -185,6 +185,8 @@ class BatchDelivery:
             )
             for part in self.parts
         )
+        # A run that was killed leaves no receipt.
+        self._was_signed = self._group.statement(self._part_items[0].slot) is not None
         self._objects: dict[str, Any] = dict(before["objects"]) if before else {"sent": 0}
         self._update_receipt()
 
@@ -274,15 +276,20 @@ class BatchDelivery:
         if item.id is not None and (signed := self._group.statement(item.slot)) and signed.id == item.id:
             self._registered_by = signed.author
 
+    def _erased(self) -> dict[bytes, PendingErasures]:
+        """Return the hashes of the files and parts that the user has erased, each with the set that records it."""
+        return {digest: erasures for erasures in self._erasures for digest in erasures.hashes()}
+
     async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
         """Ask nodes to erase those images of one statement (`part`) that the user erased before the batch was sent."""
-        erased = await in_thread(self._erasures.hashes)  # `erase` may run while this batch is being sent
+        erased = await in_thread(self._erased)  # `erase` may run while this batch is being sent
         if part.records_root in erased and item.id is not None:
-            await self._erasures.send(self._client, self._author, part.records_root, Erasure(batch=item.id))
+            request = Erasure(batch=item.id)
+            await erased[part.records_root].send(self._client, self._author, part.records_root, request)
         for record, digest in enumerate(part.payload.records.file_hashes() if erased else ()):
             if digest in erased and item.id is not None:
                 request = Erasure(batch=item.id, record=record)
-                await self._erasures.send(self._client, self._author, digest, request)
+                await erased[digest].send(self._client, self._author, digest, request)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
         """Return whether an earlier registration of the same images, `statement_id`, makes a new one unnecessary.
@@ -444,13 +451,16 @@ class BatchDelivery:
         if not leaves or not wanted:
             self._objects = {"sent": 0, "skipped": KEPT_BACK if leaves else "a private batch"}
             return
-        erased = await in_thread(self._erasures.hashes)
+        erased = frozenset(await in_thread(self._erased))
         erased = erased.union(
             *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
         )
+        is_repeat = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
         if draft.publication is Publication.UNPUBLISHED:
             files = frozenset(self._group.records().file_hashes()) - erased
-            self._objects = await send_references(self._client, draft, files, self._folder, self._author())
+            self._objects = await send_references(
+                self._client, draft, files, self._folder, self._author(), is_repeat=is_repeat
+            )
             return
         self._objects = {
             "sent": 0,
@@ -465,7 +475,7 @@ class BatchDelivery:
             self._on_progress,
             content_key=await in_thread(self._content_key) if draft.sealed else None,
             erased=erased,
-            is_repeat=self._was_complete or any(item.reused for item in self._part_items),
+            is_repeat=is_repeat,
         )
 
     def _content_key(self) -> bytes:

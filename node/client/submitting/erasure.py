@@ -151,7 +151,6 @@ def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
     """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
     from ....consensus.image_records import RECORD_BYTES, Records
 
-    erasures = PendingErasures(outbox.root)
     for group in outbox.groups():
         with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
             end = 0
@@ -160,6 +159,7 @@ def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
                 for request in (item for item in sent if item.batch.hex() == part["id"]):
                     records = Records(group.records().packed[start:end])
                     name = records.root() if request.record is None else records[request.record].file_hash
+                    erasures = PendingErasures(outbox.root, group.draft().network)
                     erasures.keep_sent(name, request, sent[request].id)
 
 

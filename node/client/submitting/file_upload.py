@@ -136,7 +136,9 @@ async def removed_files(client: NodeApi, digests: frozenset[bytes]) -> frozenset
     """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
     try:
         found = await client.find(list(digests))
-    except (NotFoundError, RefusedError):  # release 0.1.0 has no bulk lookup
+    except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
+        if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
+            raise
         return frozenset()
     return frozenset(
         item.hash for item in found if item.file_state in {FileState.ERASED, FileState.WITHDRAWN}

@@ -5,7 +5,8 @@ follows its registration, so that nodes also refuse the file from anyone else. T
 already in a block is remembered too, because a reorganisation can undo both, and the batch is then sent again.
 
     OUTBOX/erasures/FILE_HASH    empty until the request is sent; then the ids of the batch and of the request
-    OUTBOX/erasures/ROOT         the same for a whole batch, by the Merkle root of its records
+    OUTBOX/erasures/on-NETWORK/  the same for batches that were in a block, by file hash or, for a whole batch,
+                                 by the Merkle root of its records
 """
 
 from __future__ import annotations
@@ -33,8 +34,11 @@ class PendingErasures:
     The set is stored on disk, by file hash.
     """
 
-    def __init__(self, outbox_root: Path) -> None:
+    def __init__(self, outbox_root: Path, network: bytes | None = None) -> None:
+        """With a `network` id, open the erasures of files that were registered there, which apply nowhere else."""
         self._folder = outbox_root / "erasures"
+        if network is not None:
+            self._folder /= f"on-{network.hex()}"
 
     def hashes(self) -> frozenset[bytes]:
         return frozenset(bytes.fromhex(path.name) for path in self._folder.glob("[0-9a-f]" * 2 * HASH_BYTES))

@@ -14,7 +14,7 @@ from ....consensus.withhold_or_erase_requests import FileState, Publication
 from ....media.files.image_finder import join_names
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
-from .file_upload import read_again
+from .file_upload import read_again, removed_files
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -85,14 +85,23 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
 
 
 async def send_references(
-    client: NodeApi, draft: Draft, wanted: frozenset[bytes], folder: BatchFolder | None, key: LedgerKey
+    client: NodeApi,
+    draft: Draft,
+    wanted: frozenset[bytes],
+    folder: BatchFolder | None,
+    key: LedgerKey,
+    *,
+    is_repeat: bool = False,
 ) -> dict[str, Any]:
     """Upload a thumbnail of each image in a batch whose file hash is in `wanted`, and return a summary of the upload.
 
     The node later compares a similar-looking image with the thumbnail, to confirm that it is an edited copy.
+    If the batch was registered before (`is_repeat`), images that were erased or withdrawn since are left out.
     """
     held, why = 0, "the files are not published"
     try:
+        if wanted and is_repeat:
+            wanted -= await removed_files(client, wanted)
         if folder is None:
             folder = await read_again(draft)
         made = _references(folder, wanted)
