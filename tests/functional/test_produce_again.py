@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.node.client.submitting.outbox import FOLDER, Outbox
 from support.cluster_charts import skip_charts
 from support.commands import output
 from support.onnx_generators import write_portraits
@@ -53,3 +54,16 @@ def test_first_recognises_a_private_batch_of_another_data_directory_or_warns(cap
     assert "a private batch has this seed" in capsys.readouterr().err
     assert extend(made["seed"], "--out", "elsewhere/more") == 0
     assert "stop and add --private" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("is_signed", [False, True])
+def test_a_waiting_round_becomes_private_unless_it_is_signed(is_signed, capsys, silent, data_dir):
+    rounds = ("produce", *FACES, "--batches", "1", "--out", "out", "--key", "sam")
+    output(capsys, *rounds, "--no-submit")
+    outage = () if is_signed else ("--api", silent, "--timeout", "0.1")
+    run(["submit", "--batch", "out/batch-000001", "--key", "sam", *outage])
+    outbox = Outbox(data_dir / FOLDER)
+    assert [group.draft().public for group in outbox.groups()] == [True]
+    assert run([*rounds, "--private"]) == 0
+    assert [group.draft().public for group in outbox.groups()] == [is_signed]
+    assert ("stays public" in capsys.readouterr().err) == is_signed

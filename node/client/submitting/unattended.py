@@ -83,9 +83,19 @@ class UnattendedSubmitter:
         return receipt
 
     def _begun(self, manifest_hash: bytes) -> OutboxBatch | None:
-        """Return the earlier submission that may have registered these images. Drop one by another key that cannot."""
+        """Return the earlier submission that may have registered these images.
+
+        One that is not signed yet is dropped if it is another key's, or would publish what is now to be private.
+        """
+        is_private = self.options.get("private") or self.options.get("encrypt")
         for group in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).groups():
-            if group.draft().author == self.key.public or group.statement("part-0000") is not None:
+            draft = group.draft()
+            reveals = is_private and draft.public
+            if group.statement("part-0000") is not None:
+                if reveals:
+                    self._warn(f"{draft.path} was already signed as a public batch, and stays public")
+                return group
+            if draft.author == self.key.public and not reveals:
                 return group
             group.drop()
         return None
