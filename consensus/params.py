@@ -34,7 +34,9 @@ PROTOCOL_DRAFT = 2
 The code is 2 because the second draft of the protocol specification defined version 1.
 """
 
-DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3, THIRD_VERSION: 4})
+DRAFTS: Mapping[int, int] = MappingProxyType(
+    {FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3, THIRD_VERSION: 4}
+)
 """Maps each protocol version that a network can start with to its code in the encoded genesis.
 
 The code is the number of the specification draft that defined the version. The network id depends on it.

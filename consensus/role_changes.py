@@ -43,7 +43,9 @@ def is_superseded(state: StateView, entry: ProposalEntry, payload: RoleProposal)
         return decisions != entry.decisions
     # The proposal is older than version 3. Decisions of that time were not counted, but show in the intervals.
     intervals = state.role(payload.role, payload.subject).intervals
-    return decisions > 0 or any(entry.height < bound < OPEN_END for interval in intervals for bound in interval)
+    return decisions > 0 or any(
+        entry.height < bound < OPEN_END for interval in intervals for bound in interval
+    )
 
 
 class RoleChanges:

@@ -193,7 +193,9 @@ class StageEntry:
             height=as_uint(parts[2], "height", U64),
             author=as_bytes(parts[3], "author", size=HASH_BYTES),
             retracted_height=as_uint(parts[4], "retracted height", U64),
-            heights=NO_HEIGHTS if parts[5] is None else WithdrawalHeights.decode(as_bytes(parts[5], "heights")),
+            heights=NO_HEIGHTS
+            if parts[5] is None
+            else WithdrawalHeights.decode(as_bytes(parts[5], "heights")),
         )
 
 

@@ -43,7 +43,9 @@ def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleA
         return ExitCode.OK
     author, payloads = signing.author(), [payload for _, payload in steps]
     decisions = signing.ask(
-        lambda client: submit_decisions(client, author, payloads, wait=signing.wait, timeout_seconds=signing.timeout)
+        lambda client: submit_decisions(
+            client, author, payloads, wait=signing.wait, timeout_seconds=signing.timeout
+        )
     )
     results = [(what, item) for (what, _), item in zip(steps, decisions, strict=True)]
     rows = [

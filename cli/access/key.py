@@ -252,7 +252,9 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
 @key.command(epilog=examples("facechain key rotate alice-2 --key alice --wait 1"))
 @click.argument("new_key", metavar="NEW")
 @click.option(
-    "--force", is_flag=True, help="Rotate an administrator's key even if new proof files then stop verifying elsewhere."
+    "--force",
+    is_flag=True,
+    help="Rotate an administrator's key even if new proof files then stop verifying elsewhere.",
 )
 @statement_options
 def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:

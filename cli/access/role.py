@@ -173,7 +173,9 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = ()) -
         check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
         warn(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
     if more:
-        return submit_all(signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals])
+        return submit_all(
+            signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals]
+        )
     signing.submit("approval", Kind.ROLE_APPROVAL, RoleApproval(proposal=proposals[0]))
     return ExitCode.OK
 

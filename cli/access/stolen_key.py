@@ -35,7 +35,8 @@ _note_option = click.option("--note", default="", help="Reason for the change. I
 
 
 @click.command(
-    "revoke-stolen", epilog=examples("facechain role revoke-stolen 6f1c…9a --suspect-since 1200 --key alice --wait 1")
+    "revoke-stolen",
+    epilog=examples("facechain role revoke-stolen 6f1c…9a --suspect-since 1200 --key alice --wait 1"),
 )
 @click.argument("subject")
 @_suspect_since_option
@@ -53,7 +54,9 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
     proposals = [checked(item) for item in theft.revocations(note)]
     warn(signing.ask(lambda client: check_stolen_roles(client, proposals)))
-    return submit_all(signing, [(f"revoke {item.role.label} {item.subject.hex()[:16]}", item) for item in proposals])
+    return submit_all(
+        signing, [(f"revoke {item.role.label} {item.subject.hex()[:16]}", item) for item in proposals]
+    )
 
 
 @click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
@@ -69,18 +72,30 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     """
     theft = _trace(subject, suspect_since, api, data_dir)
     roles = [(entry.key.hex(), entry.role, _role_status(theft, entry)) for entry in theft.roles]
-    rows = [(str(item.height), item.author.hex()[:16], item.kind, _summary(theft, item)) for item in theft.statements]
+    rows = [
+        (str(item.height), item.author.hex()[:16], item.kind, _summary(theft, item))
+        for item in theft.statements
+    ]
     content = {
         "suspect_since": theft.since,
         "keys": [key.hex() for key in theft.keys],
         "roles": [
-            {"key": entry.key.hex(), "role": entry.role, "held": entry.held, "suspect_since": entry.suspect_since}
+            {
+                "key": entry.key.hex(),
+                "role": entry.role,
+                "held": entry.held,
+                "suspect_since": entry.suspect_since,
+            }
             for entry in theft.roles
         ],
         "statements": [item.content for item in theft.statements],
         "to_reinstate": [str(target) for target in theft.wrongly_withdrawn()],
     }
-    signed = columns(("BLOCK", "KEY", "KIND", "ABOUT"), rows) if rows else [f"Nothing was signed since block {theft.since}."]
+    signed = (
+        columns(("BLOCK", "KEY", "KIND", "ABOUT"), rows)
+        if rows
+        else [f"Nothing was signed since block {theft.since}."]
+    )
     emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
 
 
@@ -98,7 +113,9 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
 )
 @click.argument("targets", metavar="[TARGET]...", nargs=-1)
 @click.option(
-    "--withdrawn-by", metavar="KEY", help="Everything that only this stolen key and its successors have withdrawn."
+    "--withdrawn-by",
+    metavar="KEY",
+    help="Everything that only this stolen key and its successors have withdrawn.",
 )
 @click.option(
     "--suspect-since",
@@ -107,7 +124,12 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     help="With --withdrawn-by: first block at which the thief may have had the key.",
 )
 @click.option(
-    "--except", "excepted", cls=LongNameOption, multiple=True, metavar="TARGET", help="Leave this withdrawn. Repeatable."
+    "--except",
+    "excepted",
+    cls=LongNameOption,
+    multiple=True,
+    metavar="TARGET",
+    help="Leave this withdrawn. Repeatable.",
 )
 @_note_option
 @click.option("--dry-run", is_flag=True, help="List the targets, and propose nothing.")
@@ -129,7 +151,11 @@ def reinstate(
     meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """
     from ...consensus.reinstatement import split_targets
-    from ...node.client.administering.reinstating import check_can_reinstate, choose_targets, draft_reinstatements
+    from ...node.client.administering.reinstating import (
+        check_can_reinstate,
+        choose_targets,
+        draft_reinstatements,
+    )
 
     if (withdrawn_by is None) != (suspect_since is None) or not (targets or withdrawn_by):
         raise UsageError("give a TARGET, or --withdrawn-by together with --suspect-since")
@@ -147,7 +173,11 @@ def reinstate(
         return ExitCode.OK
     proposals = signing.ask(lambda client: draft_reinstatements(client, chosen, note))
     return submit_all(
-        signing, [(describe_reinstatement(len(split_targets(item.targets or b""))), checked(item)) for item in proposals]
+        signing,
+        [
+            (describe_reinstatement(len(split_targets(item.targets or b""))), checked(item))
+            for item in proposals
+        ],
     )
 
 
@@ -168,7 +198,11 @@ def _read_target(text: str) -> Target | WithdrawalTarget:
     from ...consensus.reinstatement import Target
 
     found = _IMAGE_OF_BATCH.fullmatch(text)
-    return read_target(text) if found is None else Target(statement=bytes.fromhex(found[1]), record=int(found[2]))
+    return (
+        read_target(text)
+        if found is None
+        else Target(statement=bytes.fromhex(found[1]), record=int(found[2]))
+    )
 
 
 def _role_status(theft: Theft, entry: RoleHolding) -> str:

@@ -101,7 +101,9 @@ def _check_stages_shown(evidence: Evidence) -> None:
     """Raise ProofError if the file lacks a stage of the lineage, or the withdrawal of a stage that is withdrawn."""
     shown = {statement.id for statement in _of_kind(evidence, Kind.STAGE)}
     withdrawn = {
-        Retract.decode(item.payload).target for item in counting_statements(evidence) if item.kind is Kind.RETRACT
+        Retract.decode(item.payload).target
+        for item in counting_statements(evidence)
+        if item.kind is Kind.RETRACT
     }
     for reference, entry in _stage_entries(evidence).items():
         if entry.kind is not Kind.STAGE:
@@ -109,7 +111,9 @@ def _check_stages_shown(evidence: Evidence) -> None:
         if reference not in shown:
             raise ProofError("provenance", expected=f"stage {reference.hex()}", got="nothing")
         if entry.retracted_height and reference not in withdrawn:
-            raise ProofError("provenance", expected=f"the withdrawal of stage {reference.hex()}", got="nothing")
+            raise ProofError(
+                "provenance", expected=f"the withdrawal of stage {reference.hex()}", got="nothing"
+            )
 
 
 def reinstated_heights(evidence: Evidence) -> dict[tuple[bytes, int | None], int]:

@@ -305,10 +305,11 @@ def _checkpoint_height(evidence: Evidence) -> int | None:
     return None if value is None else read_checkpoint(value)[0]
 
 
-
-
 def stage_facts(
-    statements: Sequence[Statement], named: Iterable[bytes], model: bytes, reinstated_height: Callable[[bytes], int] = lambda _: 0
+    statements: Sequence[Statement],
+    named: Iterable[bytes],
+    model: bytes,
+    reinstated_height: Callable[[bytes], int] = lambda _: 0,
 ) -> tuple[StageFact, ...]:
     """Pick from ``statements`` the steps (stages) that led to a batch of images, such as training or filtering.
 
@@ -331,7 +332,13 @@ def stage_facts(
         ancestry |= found
         waiting += found
     return tuple(
-        StageFact(id=identity, author=author, stage=stage, retractions=retractions_of(statements, identity), reinstated_height=reinstated_height(identity))
+        StageFact(
+            id=identity,
+            author=author,
+            stage=stage,
+            retractions=retractions_of(statements, identity),
+            reinstated_height=reinstated_height(identity),
+        )
         for identity, (author, stage) in related.items()
         if identity in ancestry or (stage.stage_type in MEASUREMENTS and model in stage.inputs)
     )
@@ -361,5 +368,3 @@ def _attestations(evidence: Evidence) -> Iterator[bytes]:
         payload = statement.decode_payload()
         if isinstance(payload, Attestation) and about == (payload.batch, payload.record, payload.pixel_hash):
             yield statement.author
-
-

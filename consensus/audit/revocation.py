@@ -149,7 +149,13 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
     )
     whole = _statement_withdrawals(told, Cause.BATCH_WITHDRAWN, "its batch")
-    return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told), *_reinstatements(told, "its batch"))
+    return (
+        *image,
+        *whole,
+        *_stage_reasons(told.stages),
+        *_disputed(told),
+        *_reinstatements(told, "its batch"),
+    )
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
@@ -192,8 +198,10 @@ def _reinstatements(source: RevocationSource, whole: str) -> Iterator[Reason]:
         ("the image", getattr(source, "record_reinstated_height", 0), bool(source.record_retractions)),
         (whole, getattr(source, "batch_reinstated_height", 0), bool(source.retracted_height)),
     ]
-    for fact in source.stages:
-        targets.append((_cause_and_name(fact.stage.stage_type)[1], fact.reinstated_height, bool(fact.retractions)))
+    targets += [
+        (_cause_and_name(fact.stage.stage_type)[1], fact.reinstated_height, bool(fact.retractions))
+        for fact in source.stages
+    ]
     for what, height, is_withdrawn in targets:
         if height and not is_withdrawn:
             text = f"administrators reinstated {what} at height {height}, after a withdrawal"

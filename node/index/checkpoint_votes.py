@@ -46,7 +46,11 @@ def voted_in(chain: ChainReader, heights: Iterable[int]) -> Iterator[Endorsed]:
 
 
 def _endorsed(key: bytes, value: bytes) -> Endorsed:
-    return int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : -HASH_BYTES], "big"), key[-HASH_BYTES:], _voters(value)
+    return (
+        int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : -HASH_BYTES], "big"),
+        key[-HASH_BYTES:],
+        _voters(value),
+    )
 
 
 @lru_cache(maxsize=256)  # the same few administrators vote for years

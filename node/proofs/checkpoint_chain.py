@@ -298,7 +298,9 @@ class LinkProver:
                 facts = _genesis(chain), history.endorsed, history.administrators, history.quorums
                 full, fewest = plan_links(*facts, for_every_auditor=True), plan_links(*facts)
                 is_better = full and fewest and full != fewest and full[-1].height == fewest[-1].height
-                self._planned = _Plans(roots=roots, history=history, choices=[full, fewest] if is_better else [fewest])
+                self._planned = _Plans(
+                    roots=roots, history=history, choices=[full, fewest] if is_better else [fewest]
+                )
             return self._planned
 
     def _state(self, chain: ChainReader, step: PlannedLink) -> PastState:

@@ -11,7 +11,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from ...consensus.audit.checkpoint_chain import CheckpointLink
-from ...consensus.audit.counting_statements import attesting_keys, disputed_since, later_signers, lineage, role_entries_in, stage_ids
+from ...consensus.audit.counting_statements import (
+    attesting_keys,
+    disputed_since,
+    later_signers,
+    lineage,
+    role_entries_in,
+    stage_ids,
+)
 from ...consensus.audit.proof_file_format import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,

@@ -23,15 +23,15 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
 from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.enums_and_permissions import Kind, Role
-from ...consensus.state import StateView, withdrawn_key
-from ..store.schema import Table, prefix_stop
-from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.payloads import Attestation, Retract, Stage
+from ...consensus.state import StateView, withdrawn_key
 from ...consensus.statement import ABSENT, Statement
 from ..index.chain_index import ChainReader, Place, pick_statement
+from ..store.schema import Table, prefix_stop
 
 ATTESTATIONS_REPORTED: Final = 8
 """Maximum number of third-party attestations reported for an image. Each author gets at most one.

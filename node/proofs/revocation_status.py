@@ -171,7 +171,9 @@ class RevocationReader:
                 own, others = self._mentions.measurements(model, entry.author)
                 found |= {item.id: item for _, item in (*own, *others)}
             related = [*found.values(), *self._withdrawals_of(found)]
-            self._stage_facts[named, model] = stage_facts(related, named, model, self._state.reinstated_height)
+            self._stage_facts[named, model] = stage_facts(
+                related, named, model, self._state.reinstated_height
+            )
         return self._stage_facts[named, model]
 
     def _inputs(self, named: Iterable[bytes]) -> dict[bytes, Statement]:

@@ -89,7 +89,11 @@ class VoteHistory:
         else:
             endorsed = voted_blocks(chain)
         return cls(
-            tip=tip, administrators=administrators, quorums=quorums, terms=terms, endorsed=terms.useful(endorsed)
+            tip=tip,
+            administrators=administrators,
+            quorums=quorums,
+            terms=terms,
+            endorsed=terms.useful(endorsed),
         )
 
     def missing_votes(self, genesis: Genesis, reached: int) -> Iterator[tuple[int, frozenset[bytes], int]]:
@@ -103,7 +107,9 @@ class VoteHistory:
             before = terms.boards[number - 1]
             needed, in_office = before.needed(genesis), before.keys & terms.boards[-1].keys
             votes: dict[int, frozenset[bytes]] = {terms.starts[number]: frozenset()}
-            votes |= {at: keys & before.keys for at, _, keys in self.endorsed if terms.number_at(at) == number}
+            votes |= {
+                at: keys & before.keys for at, _, keys in self.endorsed if terms.number_at(at) == number
+            }
             rank = {at: (min(len(keys | in_office), needed), len(keys), -at) for at, keys in votes.items()}
             height = max(rank, key=rank.__getitem__)
             if len(votes[height]) < needed:

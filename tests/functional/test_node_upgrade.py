@@ -83,7 +83,7 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
     )
     asked = ProtocolUpgrade(version=4, activation_height=5)
     request = ChainBuilder(genesis).statement(ADMIN, asked)
-    knows = {1, 2, 3}
+    knows = {1, 2, 4}
     async with (
         live_node(tmp_path / "b", genesis, versions=knows) as follower,
         live_node(tmp_path / "a", genesis, mining=PRODUCER, peers=[follower], versions=knows) as miner,
@@ -91,7 +91,7 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
         assert (await miner.node.submit([request]))[0].queued
         await follower.until(lambda: follower.height >= 8)
         versions = [version_of(follower, height) for height in range(9)]
-        assert versions == [1] * 5 + [3] * 4
+        assert versions == [1] * 5 + [4] * 4
         with pytest.raises(UpgradeNeeded, match="block 5 needs protocol version 4"):
             async with live_node(tmp_path / "c", genesis, peers=[miner]) as late:
                 await late.running

@@ -71,7 +71,10 @@ def reinstated() -> Honest:
     history.attest(PRODUCER)
     history.mine(SUBMITTER, *map(withdraw, history.targets.values()))
     history.mine(ADMIN, reinstate(*history.targets.values()))
+    history.mine(ADMIN, grant(Role.ADMIN, GOVERNORS[0]))
     history.checkpoint()
+    # Two links, because a file without its only link is a true proof too.
+    history.registered.mine(vouch(history.builder, history.builder.tip, GOVERNORS[:1]))
     proof, _ = prove(history.registered)
     return Honest(name="reinstated", proof=proof, result=Result.VERIFIED, network=history.genesis.network_id)
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from ....consensus.enums_and_permissions import Role
 from ....consensus.payloads import RoleProposal
-from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
 from ....consensus.role_changes import is_superseded
+from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
 from ....consensus.upgrade import has_v3_rules
 from ...proofs.key_names import names_of
 from ...store.schema import Table, prefix_stop
@@ -86,9 +86,7 @@ def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
     limited by itself, so that a flood of proposals hides neither newer ones nor the decisions.
     """
     prefix = proposal_key(b"")
-    rows = snapshot.chain.reader.scan(
-        Table.ROLES, start=prefix, stop=prefix_stop(prefix)
-    )
+    rows = snapshot.chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix))
     proposals = [
         _proposal_view(snapshot, key[len(prefix) :], ProposalEntry.decode(value)) for key, value in rows
     ]
@@ -101,8 +99,13 @@ def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
 def _proposal_view(snapshot: ChainSnapshot, statement: bytes, entry: ProposalEntry) -> JsonObject:
     administrators = set(snapshot.state.administrators())
     counted = [key for key in entry.approvals if key in administrators]
-    payload, version = RoleProposal.decode(entry.payload), snapshot.state.schedule().version_at(snapshot.height + 1)
-    is_void = not entry.effective_height and has_v3_rules(version) and is_superseded(snapshot.state, entry, payload)
+    payload, version = (
+        RoleProposal.decode(entry.payload),
+        snapshot.state.schedule().version_at(snapshot.height + 1),
+    )
+    is_void = (
+        not entry.effective_height and has_v3_rules(version) and is_superseded(snapshot.state, entry, payload)
+    )
     is_open = not entry.effective_height and not is_void
     return {
         "id": statement.hex(),

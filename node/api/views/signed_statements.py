@@ -31,7 +31,9 @@ def signed_statements_view(snapshot: ChainSnapshot, key: bytes, start: Place) ->
         if height - start.height == SEARCHED_BLOCKS_MAX or searched_bytes > SEARCHED_BYTES_MAX:
             return page.view(Place(height, 0))
         block_hash = chain.block_hash(height) or b""
-        stored = chain.reader.get(Table.BODIES, block_hash) or chain.reader.get(Table.PRUNED, block_hash) or b""
+        stored = (
+            chain.reader.get(Table.BODIES, block_hash) or chain.reader.get(Table.PRUNED, block_hash) or b""
+        )
         searched_bytes += len(stored)
         if key not in stored:  # avoids decoding nearly every block
             continue
@@ -49,7 +51,9 @@ def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None)
         ApiProblem: 404 `statement-not-found`.
     """
     if snapshot.state.stage(target) is None:
-        raise not_found(STATEMENT_NOT_FOUND, f"{target.hex()} is not a batch or stage on this chain", got=target.hex())
+        raise not_found(
+            STATEMENT_NOT_FOUND, f"{target.hex()} is not a batch or stage on this chain", got=target.hex()
+        )
     return {
         "withdrawals": [
             {"id": statement.id.hex(), "author": statement.author.hex(), "height": place.height}

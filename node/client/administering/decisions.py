@@ -49,7 +49,9 @@ async def submit_decisions(
         except RefusedError as error:
             sent.append(Decision(failure=error.diagnostics()))
     return [
-        item if isinstance(item, Decision) else await _outcome(client, author, *item, wait=wait, timeout_seconds=timeout_seconds)
+        item
+        if isinstance(item, Decision)
+        else await _outcome(client, author, *item, wait=wait, timeout_seconds=timeout_seconds)
         for item in sent
     ]
 
@@ -79,4 +81,6 @@ async def _outcome(
         status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
     except (RefusedError, CheckFailedError) as error:
         return Decision(proposal=proposal, failure=error.diagnostics())
-    return Decision(proposal=proposal, approvals=await approvals_of(client, author.key.public, payload, status))
+    return Decision(
+        proposal=proposal, approvals=await approvals_of(client, author.key.public, payload, status)
+    )

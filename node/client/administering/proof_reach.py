@@ -21,9 +21,7 @@ if TYPE_CHECKING:
 LINKS_WARNED: Final = MAX_LINKS // 2
 """Length of the checkpoint chain from which commands warn of its limit."""
 
-LIMIT_ADVICE: Final = (
-    "beyond the limit, auditors need a file from `facechain headers sync`; see 'Keep proofs verifiable' in the manual"
-)
+LIMIT_ADVICE: Final = "beyond the limit, auditors need a file from `facechain headers sync`, which they pass to `verify --headers`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,11 +57,17 @@ async def check_proof_reach(client: NodeApi, checkpoints: Checkpoints) -> ProofR
         links, _ = await fetch_links(client)
         check_links(await client.genesis(), links)
     except (ClientError, ConsensusError) as error:
-        return ProofReach(height=None, text=f"could not be checked: {error.message}", advice="try again in a minute")
+        return ProofReach(
+            height=None, text=f"could not be checked: {error.message}", advice="try again in a minute"
+        )
     height, limit = links[-1].sealed.height if links else 0, limit_warning(checkpoints)
     if height >= checkpoints.final_height:
         text = f"verify on other machines up to block {height}"
-        return ProofReach(height=height, text=f"{text}, but {limit}" if limit else text, advice=LIMIT_ADVICE if limit else "")
+        return ProofReach(
+            height=height,
+            text=f"{text}, but {limit}" if limit else text,
+            advice=LIMIT_ADVICE if limit else "",
+        )
     text = f"do not verify on other machines for images above block {height}"
     if height < status.height:
         advice = "this node cannot rebuild the checkpoints' old states; sign a new checkpoint, or use an archive node"
@@ -81,5 +85,7 @@ def _votes_advice(checkpoints: Checkpoints) -> str:
         is_enough = len(in_office) >= item.needed
         keys = ", ".join(sorted(key.hex()[:16] for key in (in_office if is_enough else item.administrators)))
         regain = "" if is_enough else "hold the role admin again and "
-        steps.append(f"{item.needed} of the keys {keys} must {regain}run: facechain checkpoint create {item.height}")
+        steps.append(
+            f"{item.needed} of the keys {keys} must {regain}run: facechain checkpoint create {item.height}"
+        )
     return "; ".join(steps) or "all administrators should vote for the next checkpoint"

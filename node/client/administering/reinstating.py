@@ -28,7 +28,8 @@ async def check_can_reinstate(client: NodeApi) -> None:
     if upgrades.scheduled is not None and has_v3_rules(upgrades.scheduled[0]):
         advice = f"it is scheduled, so wait for block {upgrades.scheduled[1]}"
     raise RefusedError(
-        f"reinstating needs protocol version 3, and the network is at version {upgrades.block_version}", advice=advice
+        f"reinstating needs protocol version 3, and the network is at version {upgrades.block_version}",
+        advice=advice,
     )
 
 
@@ -60,14 +61,19 @@ async def choose_targets(
 async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note: str) -> list[RoleProposal]:
     """Return as few proposals for `targets` as the network's size limit for statements allows."""
     size = min(MAX_TARGETS, ((await client.params()).max_statement_bytes - _OTHER_BYTES) // TARGET_BYTES)
-    return [RoleProposal.reinstating(targets[start : start + size], note) for start in range(0, len(targets), size)]
+    return [
+        RoleProposal.reinstating(targets[start : start + size], note)
+        for start in range(0, len(targets), size)
+    ]
 
 
 async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[Target]:
     if isinstance(named, Target):
         candidates = [named]
     else:
-        candidates = [Target(statement=item.batch, record=item.record) for item in await claims_of(client, named)]
+        candidates = [
+            Target(statement=item.batch, record=item.record) for item in await claims_of(client, named)
+        ]
         candidates = candidates or [Target(statement=named.digest)]
     if found := [target for target in candidates if await _is_withdrawn(client, target)]:
         return found

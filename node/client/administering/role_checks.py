@@ -58,8 +58,12 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
         )
         if later.action == asked.action:
             warnings.append(overtaken)
-        elif later.effective_height != asked.height or not await _has_v3_rules(client):  # then the node decides
-            raise RefusedError(f"{overtaken}, and would undo it", advice="if that is intended, propose it again")
+        elif later.effective_height != asked.height or not await _has_v3_rules(
+            client
+        ):  # then the node decides
+            raise RefusedError(
+                f"{overtaken}, and would undo it", advice="if that is intended, propose it again"
+            )
     return warnings
 
 
@@ -95,7 +99,8 @@ def _later_decision(proposals: Iterable[Proposal], asked: Proposal) -> Proposal 
     later = (
         item
         for item in proposals
-        if (item.role, item.subject) == (asked.role, asked.subject) and (item.effective_height or 0) >= asked.height
+        if (item.role, item.subject) == (asked.role, asked.subject)
+        and (item.effective_height or 0) >= asked.height
     )
     return max(later, key=lambda item: item.effective_height or 0, default=None)
 
@@ -106,7 +111,11 @@ async def _has_v3_rules(client: NodeApi) -> bool:
 
 async def _consequences(client: NodeApi, action: str, role: str, key: bytes, since: int | None) -> list[str]:
     is_revocation = action == RoleAction.REVOKE.label
-    suspect = {item.role: item.suspect_since for item in await roles_of(client, key) if item.suspect_since is not None}
+    suspect = {
+        item.role: item.suspect_since
+        for item in await roles_of(client, key)
+        if item.suspect_since is not None
+    }
     warnings = []
     if is_revocation:
         warnings += await _lifted_dispute(client, suspect.get(role), since)
@@ -152,20 +161,32 @@ async def _spare_grants(client: NodeApi, role: str, key: bytes) -> list[str]:
 
 async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None) -> list[str]:
     """Warn of the roles that a revocation does not reach, unless other proposals are about to revoke them."""
-    entries = [entry for item in (key, *await successors(client, key)) for entry in await roles_of(client, item)]
+    entries = [
+        entry for item in (key, *await successors(client, key)) for entry in await roles_of(client, item)
+    ]
     if since is None:
         entries = [entry for entry in entries if entry.held and entry.role == role]
     else:
-        entries = [entry for entry in roles_since(entries, since) if entry.held or entry.suspect_since is None]
+        entries = [
+            entry for entry in roles_since(entries, since) if entry.held or entry.suspect_since is None
+        ]
     proposals = (await client.proposals()).entries
-    covered = {(item.role, item.subject) for item in proposals if item.is_open and item.action == RoleAction.REVOKE.label}
+    covered = {
+        (item.role, item.subject)
+        for item in proposals
+        if item.is_open and item.action == RoleAction.REVOKE.label
+    }
     left = [
         f"{entry.role} of " + ("the same key" if entry.key == key else f"its successor {entry.key.hex()}")
         for entry in entries
         if (entry.role, entry.key) not in {(role, key), *covered}
     ]
-    command = f"facechain role revoke-stolen {key.hex()} --suspect-since {'HEIGHT' if since is None else since}"
-    text = f"this revocation does not reach the role {', or '.join(left)}; if the key was stolen, run: {command}"
+    command = (
+        f"facechain role revoke-stolen {key.hex()} --suspect-since {'HEIGHT' if since is None else since}"
+    )
+    text = (
+        f"this revocation does not reach the role {', or '.join(left)}; if the key was stolen, run: {command}"
+    )
     return [text] if left else []
 
 

@@ -40,7 +40,9 @@ class SuspectStatement:
         payload, target, withdrawn_by = Fields.of("payload", fields.content.get("payload")), None, {}
         if fields.text("kind") == Kind.RETRACT.label:
             target = Target(statement=payload.hash("target"), record=payload.optional_number("record"))
-            withdrawn_by = {item.hash("author"): item.number("height") for item in fields.objects("withdrawn_by")}
+            withdrawn_by = {
+                item.hash("author"): item.number("height") for item in fields.objects("withdrawn_by")
+            }
         return cls(
             id=fields.hash("id"),
             author=fields.hash("author"),
@@ -79,7 +81,9 @@ class Theft:
                 role=Role[entry.role.upper()],
                 subject=entry.key,
                 encryption_key=None,
-                suspect_since=self.since if entry.suspect_since is None else min(self.since, entry.suspect_since),
+                suspect_since=self.since
+                if entry.suspect_since is None
+                else min(self.since, entry.suspect_since),
                 note=note,
             )
             for entry in reversed(self.roles)
@@ -89,11 +93,17 @@ class Theft:
 
     def is_rightly_withdrawn(self, statement: SuspectStatement) -> bool:
         """Return whether the target of a withdrawal was also withdrawn by another key, or before the theft."""
-        return any(key not in self.keys or height < self.since for key, height in statement.withdrawn_by.items())
+        return any(
+            key not in self.keys or height < self.since for key, height in statement.withdrawn_by.items()
+        )
 
     def wrongly_withdrawn(self) -> list[Target]:
         """Return the targets that are withdrawn only because of the suspect statements."""
-        targets = (item.target for item in self.statements if item.withdrawn_by and not self.is_rightly_withdrawn(item))
+        targets = (
+            item.target
+            for item in self.statements
+            if item.withdrawn_by and not self.is_rightly_withdrawn(item)
+        )
         # The rules accept any record number in a withdrawal, even the one that a proposal reads as "whole batch".
         return [item for item in dict.fromkeys(targets) if item and (item.record or 0) < MAX_BATCH_RECORDS]
 
@@ -142,7 +152,9 @@ async def _signed(client: NodeApi, key: bytes, since: int) -> AsyncIterator[Susp
         try:
             page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
         except NotFoundError as error:
-            raise RefusedError("this node cannot list a key's statements", advice="upgrade the node") from error
+            raise RefusedError(
+                "this node cannot list a key's statements", advice="upgrade the node"
+            ) from error
         for item in page.objects("statements"):
             yield SuspectStatement.of(item)
         if page.is_null("next"):

@@ -169,6 +169,7 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     """
     from ....consensus.audit.combine_registrations import result_of
     from ....consensus.audit.evidence_verification import Subject
+    from ....consensus.audit.revocation import reasons_of
 
     claim = found.primary
     if claim is None or claim.story is None:
@@ -177,9 +178,10 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     again = await in_thread(
         check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.story.network_id
     )
-    is_same = again.story is not None and again.story.batch == claim.story.batch
-    agrees = result_of(again.judged.reasons) is result_of(claim.judged.reasons)
-    return linked if is_same and agrees else claim.proof
+    if again.story is None or again.story.batch != claim.story.batch:
+        return claim.proof
+    agrees = result_of(reasons_of(again.story)) is result_of(reasons_of(claim.story))
+    return linked if agrees else claim.proof
 
 
 def audit_proof(

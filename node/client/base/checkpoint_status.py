@@ -155,7 +155,11 @@ class Checkpoints:
         """
         deepest = self.height - depth
         wanted = {deepest - deepest % every, *self.changes}
-        due = {height for height in wanted if height >= max(self.final_height, 1) and key not in self.approvals(height)}
+        due = {
+            height
+            for height in wanted
+            if height >= max(self.final_height, 1) and key not in self.approvals(height)
+        }
         missing = () if self.links is None else self.links.missing
         due |= {item.height for item in missing if key in item.administrators}
         return tuple(sorted(height for height in due if height <= deepest))

@@ -41,7 +41,12 @@ def test_batch_follows_withdrawal_and_reinstatement_of_its_proven_image():
     for key, payload, withdrawn in ((SUBMITTER, withdraw(image), [RECORD]), (ADMIN, reinstate(image), [])):
         history.mine(key, payload)
         batch = verified(history, replace(part_at(history, 2), erased=frozenset({0})))
-        assert (batch.id, batch.result, batch.reasons, batch.seen) == (image.statement, Result.VERIFIED, (), None)
+        assert (batch.id, batch.result, batch.reasons, batch.seen) == (
+            image.statement,
+            Result.VERIFIED,
+            (),
+            None,
+        )
         assert [item.index for item in batch.images() if item.is_withdrawn] == withdrawn
         assert [item.index for item in batch.images() if item.is_erased] == [0]
 
@@ -114,7 +119,9 @@ def test_proof_of_an_attested_image_is_not_shared():
 
 
 def test_copy_of_a_part_says_so():
-    assert judge_copy(History().judge(), "", search=None, gaps=(), is_part=True).headline.startswith("contains")
+    assert judge_copy(History().judge(), "", search=None, gaps=(), is_part=True).headline.startswith(
+        "contains"
+    )
 
 
 def test_provenance_needs_the_blocks_of_its_statements():
