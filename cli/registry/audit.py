@@ -56,8 +56,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
     },
     epilog=examples(
         "facechain audit 3f7a…c2",
-        "facechain audit face.png --proof face.fcproof --trust-network genesis.json",
-        "facechain audit batch/ --regenerate --proof batch.fcproof",
+        "facechain audit batch/ --regenerate --proof batch.fcproof --trust-network genesis.json",
         "facechain audit faces/ more.zip --out answers.csv",
     ),
 )

@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 @click.command(
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
-        "facechain verify face.png face.fcproof --headers chain.fcheaders --json",
         "facechain verify batch/ batch.fcproof --regenerate --network genesis.json",
         "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
         "facechain verify photo.jpg detection.json --trust root.pem",
