@@ -2,6 +2,7 @@ import asyncio
 import base64
 import json
 import threading
+from unittest.mock import patch
 
 import pytest
 
@@ -10,6 +11,7 @@ from facechain.consensus.block import SealedHeader
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, RoleProposal
+from facechain.consensus.state import ProposalEntry
 from facechain.consensus.statement import Statement
 from facechain.node.client.base.responses import (
     Account,
@@ -94,6 +96,25 @@ async def test_roles_and_proposals_follow_a_grant() -> None:
             STRANGER.public,
             1,
         )
+
+
+async def test_proposals_are_decoded_once_for_each_block() -> None:
+    async with serve() as served:
+        for count, role in enumerate((Role.SUBMITTER, Role.PRODUCER), 1):
+            grant = RoleProposal(
+                action=RoleAction.GRANT,
+                role=role,
+                subject=STRANGER.public,
+                encryption_key=None,
+                suspect_since=None,
+                note="",
+            )
+            await served.node.put(ADMIN, grant)
+            await served.node.seal()
+            with patch.object(ProposalEntry, "decode", wraps=ProposalEntry.decode) as decode:
+                answers = await asyncio.gather(*(served.get("/v1/proposals") for _ in range(3)))
+            assert [len(answer["proposals"]) for answer in answers] == [count] * 3
+            assert decode.call_count == count
 
 
 async def test_blocks_come_newest_first_in_pages() -> None:

@@ -7,11 +7,12 @@ across an `await`.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.block import SealedHeader
@@ -69,6 +70,21 @@ class CountsCache:
         return counts
 
 
+class TipCache:
+    """Keeps one response that depends only on the chain, until the tip changes."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._kept: tuple[bytes, dict[str, Any]] | None = None
+
+    def get(self, tip: bytes, compute: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        """Return the response for the block `tip`. Callers share it, and must not change it."""
+        with self._lock:
+            if self._kept is None or self._kept[0] != tip:
+                self._kept = tip, compute()
+            return self._kept[1]
+
+
 class NeedsSlowRead(Exception):
     """Raised when a chain query that was expected to be fast turns out to need slow work.
 
@@ -91,6 +107,7 @@ class ChainSnapshot:
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
     groups: GroupIndex = field(default_factory=GroupIndex)
+    proposals: TipCache = field(default_factory=TipCache)
     is_quick: bool = False
     """Whether queries on this snapshot must be fast, reading only a few database rows.
 
@@ -144,6 +161,7 @@ class SnapshotReader:
         self._hashes = HashIndex()
         self._files = FileStates()
         self._groups = GroupIndex()
+        self._proposals = TipCache()
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
         self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
@@ -221,6 +239,7 @@ class SnapshotReader:
                 hashes=self._hashes,
                 files=self._files,
                 groups=self._groups,
+                proposals=self._proposals,
                 is_quick=is_quick,
             )
 

@@ -83,8 +83,13 @@ def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
     """Return the JSON for the administrators' proposals to change a key's role.
 
     Proposals that still need approvals come first. Within each group, the newest comes first. Each group is
-    limited by itself, so that a flood of proposals hides neither newer ones nor the decisions.
+    limited by itself, so that a flood of proposals hides neither newer ones nor the decisions. That takes a scan
+    of all proposals, which is made at most once for each block.
     """
+    return snapshot.proposals.get(snapshot.tip.hash, lambda: _scan_proposals(snapshot))
+
+
+def _scan_proposals(snapshot: ChainSnapshot) -> JsonObject:
     prefix = proposal_key(b"")
     rows = snapshot.chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix))
     proposals = [
