@@ -43,6 +43,7 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing) -
     delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.enums_and_permissions import Kind
+    from ...node.client.submitting.lost_batches import note_withdrawal
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import draft_retraction, find_retracted
 
@@ -54,4 +55,6 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing) -
             client, Outbox.of(signing.data_dir), named, record=number, reason=reason
         )
 
-    signing.submit("withdrawal", Kind.RETRACT, signing.ask(draft))
+    payload, key = signing.ask(draft), signing.open_key()
+    note_withdrawal(Outbox.of(signing.data_dir), payload.target)
+    signing.submit("withdrawal", Kind.RETRACT, payload, author=key)

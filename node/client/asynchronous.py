@@ -501,11 +501,13 @@ class AsyncNodeClient:
         administrator's.
         """
         from ...consensus.enums_and_permissions import Kind
+        from .submitting.lost_batches import note_withdrawal
         from .submitting.retraction import draft_retraction, find_retracted
 
         wanted = await in_thread(read_target, target)
         named, record = await find_retracted(self.api, wanted, key=key.public, record=record)
         payload = await draft_retraction(self.api, self._outbox(), named, record=record, reason=reason)
+        await in_thread(note_withdrawal, self._outbox(), named)
         author = Author(key=key, network_id=self._trusted)
         return await author.say(self.api, Kind.RETRACT, payload, wait=wait, timeout=timeout_seconds)
 

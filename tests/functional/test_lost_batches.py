@@ -93,6 +93,23 @@ def test_an_erasure_that_was_lost_with_its_batch_is_repeated(folder, other_branc
     assert resumed(capsys) == []
 
 
+@pytest.mark.parametrize("what", ["image", "batch", "killed"])
+def test_a_withdrawn_batch_is_not_sent_again(folder, other_branch, data_dir, capsys, what):
+    target = output(capsys, *submit(folder))["batches"][0] if what == "batch" else FIRST
+    (group,) = data_dir.glob("outbox/groups/*")
+    if what == "killed":
+        (group / "receipt.json").unlink()
+    output(capsys, "retract", target, "--reason", "a person", "--key", "sam", "--wait", "1")
+    resumed(capsys)  # nothing is refused while the chain has the batch
+    other_branch()
+    for command in (["submit", "--resume"], ["submit", "--resume"], submit(folder)):
+        assert run(list(command)) != 0
+        assert "undo your withdrawal" in " ".join(capsys.readouterr().err.split())
+    assert output(capsys, "audit", FIRST, code=1)["result"] == "not-found"
+    assert run(["outbox", "drop", group.name]) == 0
+    assert resumed(capsys) == []
+
+
 def test_a_file_that_was_erased_from_elsewhere_is_not_sent(folder, data_dir, tmp_path, capsys):
     output(
         capsys, "erase", FIRST, "--key", str(data_dir / "keys/sam.pem"), "--data-dir", str(tmp_path / "desk")

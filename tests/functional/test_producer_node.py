@@ -16,6 +16,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
+from facechain.node.client import NodeClient
 from support.chain import STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.onnx_generators import write_portraits
@@ -179,6 +180,21 @@ def test_batch_that_the_chain_lost_is_sent_again(produce, monkeypatch, tmp_path)
         emptied.node.blocks_after_submit = 1
         produce("--batches", "2")
         assert registered(emptied) == written()
+    finally:
+        emptied.__exit__(None, None, None)
+
+
+@pytest.mark.parametrize("kind", ["parts", "stages"])
+def test_lost_batch_with_a_withdrawal_is_not_sent_again(produce, monkeypatch, tmp_path, data_dir, kind):
+    (made,), _ = produce("--batches", "1")
+    with NodeClient(data_dir=data_dir) as client:
+        client.retract(made["receipt"][kind][0]["id"], key=SUBMITTER, reason="bad", wait=1)
+    withdrawn = set(written())
+    emptied = serve(monkeypatch, tmp_path / "other-objects")
+    try:
+        emptied.node.blocks_after_submit = 1
+        assert "undo your withdrawal" in produce("--batches", "2")[1]
+        assert set(registered(emptied)) == set(written()) - withdrawn != set()
     finally:
         emptied.__exit__(None, None, None)
 

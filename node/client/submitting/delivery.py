@@ -32,6 +32,7 @@ from .batch_splitting_and_receipts import (
 )
 from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
+from .lost_batches import BatchWithdrawn, check_not_withdrawn
 from .pending_erasures import PendingErasures
 from .statement_signing import sign_now
 from .thumbnails_and_privacy_warnings import (
@@ -350,6 +351,7 @@ class BatchDelivery:
                 if await self._is_held(item, other):
                     item.reused = True
                     return None
+            await in_thread(check_not_withdrawn, self._group, item.slot)
             if statement is None:
                 statement = await self._sign(item.slot, payload, header)
             try:
@@ -512,5 +514,6 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
 
 def add_resume_advice(error: ClientError) -> ClientError:
     """Add to an error's advice that the batch is still saved on disk, and that its submission can be resumed."""
-    error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
+    if not isinstance(error, BatchWithdrawn):
+        error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
     return error

@@ -2,6 +2,7 @@
 
 A receipt says only what was true once. A reorganisation can take a batch off the chain, and a node can lose
 its disk. A batch is therefore checked at every resumption, until it has been seen below a checkpoint.
+A withdrawal is lost together with its batch, so what the user has withdrawn is marked, and is not sent again.
 """
 
 from __future__ import annotations
@@ -11,23 +12,61 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.base.errors import DecodeError
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError
+from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from .file_upload import removed_files
 from .outbox import write_durably
 from .statement_signing import status_if_held
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
-    from .outbox import OutboxBatch
+    from .outbox import Outbox, OutboxBatch
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
 
 
+class BatchWithdrawn(RefusedError):
+    """A batch is not sent, because the user has withdrawn some of it."""
+
+
 def is_final(group: OutboxBatch) -> bool:
     """Return whether a batch has been seen below a checkpoint, so that it cannot leave the chain."""
     return (group.path / FINAL_FILE).exists()
+
+
+def note_withdrawal(outbox: Outbox, target: bytes) -> None:
+    """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent."""
+    for group in outbox.groups():
+        # A damaged batch cannot be sent either.
+        with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
+            if not is_final(group) and (slot := _slots(group).get(target.hex())):
+                _mark(group, f"{slot if slot.startswith('part') else 'stages'}.withdrawn")
+
+
+def _slots(group: OutboxBatch) -> dict[str, str]:
+    """Return the slot of each of a batch's statements, by its id in hex."""
+    receipt = group.receipt() or {}
+    slots = {
+        item["id"]: f"{kind}-{number:04d}"
+        for kind in ("stage", "part")
+        for number, item in enumerate(receipt.get(f"{kind}s", ()))
+    }
+    if not receipt.get("complete"):
+        for path in group.path.glob("*.statement"):
+            if (statement := group.statement(path.stem)) is not None:
+                slots[statement.id.hex()] = path.stem
+    return slots
+
+
+def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
+    """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
+    if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
+        raise BatchWithdrawn(
+            f"the batch from {group.draft().source} is not sent again, because that could undo your withdrawal",
+            advice=f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay",
+        )
 
 
 async def lost_batches(
@@ -51,10 +90,10 @@ async def lost_batches(
             if receipt is None or receipt["network_id"] != status["network_id"]:
                 continue
             height = await _height(client, receipt)
-            if height is None:
+            if height is None and not any(group.path.glob("*.withdrawn")):
                 source = group.draft().source
                 warn(
-                    f"the batch from {source} has left the chain and is sent again; if you had withdrawn any of its images, do that again"
+                    f"the batch from {source} has left the chain and is sent again; repeat any withdrawal that was made from another data directory"
                 )
             if height is None or await _lacks_files(client, group, receipt):
                 lost.append(group)
@@ -87,8 +126,10 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
 
 def _mark_final(group: OutboxBatch) -> None:
     with suppress(OSError):  # then the batch is only checked once more
-        before = group.path.stat()
-        write_durably(group.path / FINAL_FILE, b"")
-        os.utime(
-            group.path, ns=(before.st_atime_ns, before.st_mtime_ns)
-        )  # the outbox is ordered by this time
+        _mark(group, FINAL_FILE)
+
+
+def _mark(group: OutboxBatch, name: str) -> None:
+    before = group.path.stat()
+    write_durably(group.path / name, b"")
+    os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))  # the outbox is ordered by this time

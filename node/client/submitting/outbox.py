@@ -12,6 +12,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/looks.bin      the perceptual hashes, for public batches
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
+    outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal
     outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
