@@ -36,15 +36,17 @@ class AuditFile:
     If an image has several lines, because its result has changed, the last one counts.
     """
 
-    def __init__(self, path: Path, file: BinaryIO) -> None:
+    def __init__(self, path: Path, file: BinaryIO, *, regenerate: bool = False) -> None:
         """Load the audit results that `file` already contains, and prepare it for appending more.
 
-        If an earlier run was killed in the middle of a line, that line is removed.
+        If an earlier run was killed in the middle of a line, that line is removed. With `regenerate`, an image
+        gets a new line once it is generated again. Random samples add none, or the file would grow with each run.
         """
         self._file = file
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_audit_file(path, file, is_csv=self._is_csv)
         self._rows = {row.subject: row for row in self._earlier.rows}
+        self._adds_regenerated = regenerate and "regenerated" in (self._earlier.columns or COLUMNS)
         file.seek(self._earlier.kept_bytes)
         file.truncate()
         if self._earlier.needs_line_end:
@@ -74,15 +76,20 @@ class AuditFile:
         A failure to reproduce an image is not replaced by a result that did not try.
         """
         row, earlier = row_of(item), self._find(item.name)
-        if earlier is not None and (
-            earlier.result == row.result or (earlier.regenerated is False and row.regenerated is None)
-        ):
+        if earlier is not None and not self._supersedes(row, earlier):
             return
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
         self._write_line(
             csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item)
         )
         self._rows[(earlier or row).subject] = row
+
+    def _supersedes(self, row: ResultRow, earlier: ResultRow) -> bool:
+        if row.regenerated is None:
+            return row.result != earlier.result and earlier.regenerated is not False
+        return row.result != earlier.result or (
+            self._adds_regenerated and row.regenerated != earlier.regenerated
+        )
 
     def _write_line(self, line: str) -> None:
         self._file.write(self._encoded(line + self._earlier.line_end))
@@ -93,11 +100,11 @@ class AuditFile:
 
 
 @contextmanager
-def open_audit_file(path: Path) -> Iterator[AuditFile]:
+def open_audit_file(path: Path, *, regenerate: bool = False) -> Iterator[AuditFile]:
     """Open or create an `audit --out` file. Raises UsageError for an unknown suffix or unrelated content."""
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
         raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")
     path.touch()
     with path.open("r+b") as file:
-        yield AuditFile(path, file)
+        yield AuditFile(path, file, regenerate=regenerate)

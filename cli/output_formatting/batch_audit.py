@@ -36,6 +36,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "labels": None
         if labels is None
         else {"checked": labels.checked, "not_checked": labels.not_checked, "problems": labels.problems},
+        "left_out": {"charts": found.charts, "hidden": found.hidden},
         "misnamed": found.is_misnamed,
         "withdrawals_proven": found.withdrawals_proven,
     }
@@ -125,7 +126,8 @@ def _count_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
         yield "labels", printable_name(said) or "not checked"
     if found.folder is not None:
         hidden = f", and the hidden {printable_name(join_names(found.hidden))}" if found.hidden else ""
-        yield "left out", f"charts, the card and other files that are no images{hidden}"
+        charts = f"the charts {join_names(found.charts)}; " if found.charts else ""
+        yield "left out", f"{charts}the card and other files that are no images{hidden}"
 
 
 def _images(count: int) -> str:

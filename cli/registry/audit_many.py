@@ -125,7 +125,8 @@ class AuditRun:
         """Audit batches as wholes and everything else image by image, and return the most severe exit code."""
         from ..output_formatting.audit_file import open_audit_file
 
-        with nullcontext() if out is None else open_audit_file(out) as file:
+        regenerate = bool(self.policy.regenerate)
+        with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:
             named = (item for item in subjects if item and (len(subjects) == 1 or Path(item).is_dir()))
             batches = {item: batch for item in named if (batch := self.find_batch(item)) is not None}
             if proof is not None and not len(subjects) == len(batches) == 1:

@@ -249,6 +249,36 @@ def test_saved_lines_do_not_stand_in_for_regenerating(node, capsys, subject):
         assert found["results"] == {"verified": 1, "failed": 1}
 
 
+@pytest.mark.parametrize("subject,out", [("batch", "a.csv"), ("batch/images", "a.jsonl")])
+def test_later_regeneration_is_saved_once(node, capsys, subject, out):
+    register(node, BATCH, 1)
+    for flag in ("--no-regenerate", "--regenerate") * 2:
+        assert output(capsys, "audit", subject, "--out", out, flag)["audited"] == 1
+    rows = table(out) if out == "a.csv" else map(json.loads, Path(out).read_text().splitlines())
+    assert [row["regenerated"] for row in rows] == (["", "true"] if out == "a.csv" else [None, True])
+
+
+def test_hidden_images_are_foreign_and_charts_are_named(node, capsys):
+    register(node, BATCH, 1)
+    for name in ("clustering", "images/.cache/.deep"):
+        (BATCH / name).mkdir(parents=True)
+    (BATCH / "clustering/clusters-pca.png").write_bytes(photograph())
+    (BATCH / "images/._00000000.png").write_bytes(b"\0\5\x16\7\0\2\0\0Mac OS X        ")
+    (BATCH / "images/.DS_Store").write_bytes(b"\0\0\0\1Bud1")
+    text = said(capsys, "audit", BATCH)
+    assert "Proven:" in text
+    assert "the charts clustering/clusters-pca.png;" in text
+    hidden = ["images/._real.png", "images/.a.png", "images/.cache/.deep/b", "images/.cache/c.png"]
+    for name in hidden:
+        (BATCH / name).write_bytes(photograph())
+    (found,) = output(capsys, "audit", "batch", "--out", "a.csv", code=2)["batches"]
+    assert (found["proven"], found["problems"]) == (False, {"foreign": hidden})
+    assert found["left_out"] == {
+        "charts": ["clustering/clusters-pca.png"],
+        "hidden": ["images/.DS_Store", "images/._00000000.png"],
+    }
+
+
 def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     batch = register(node, BATCH, 2, parts=2)
     checkpoint(node)

@@ -223,6 +223,7 @@ class _BatchCheck:
             },
             labels=self._labels,
             hidden=() if self._files is None else self._files.hidden,
+            charts=() if self._files is None else self._files.charts,
             is_misnamed=self._files is not None
             and await in_thread(is_misnamed, self._files.path, self._batch),
             withdrawals_proven=self._counts["withdrawals proven"] == total,

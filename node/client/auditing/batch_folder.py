@@ -5,7 +5,7 @@ Nothing in the folder is believed. It only suggests a batch, whose records then 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,12 +17,15 @@ from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.image_records import RECORD_BYTES
 from ....media.dataset.registration_file import REGISTRATION_FILE, FolderRegistration, read_registration
 from ....media.errors import FileRejected
-from ....media.files.file_sources import Source, read_path
+from ....media.files.file_names import system_prefix_of
+from ....media.files.file_sources import HEAD_BYTES, FolderSource, Source, read_path
 from ....media.files.image_finder import is_image
+from ....media.formats.identification import format_of
 from ....media.pixels.png_batch_hashing import hash_png_batch
 from ....media.verdict.examine_image import hash_image
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, UsageError
+from ..batch.batch_rejection import BatchRejected
 from .image_reading import AuditedImage, read_image
 from .registered_batch import read_registered_batch
 from .registration_evidence import CLAIMS_MAX
@@ -125,6 +128,29 @@ class FolderImage:
     error: UsageError | None = None
 
 
+def _hidden_images(folder: Path, hidden: Sequence[str]) -> Iterator[str]:
+    """Yield the images among and below the `hidden` names in `images/`, and whatever there could conceal one.
+
+    Only the content counts, because macOS names a file of metadata after its image: `._00000000.png`.
+    """
+    names = [name for name in hidden if name.startswith(IMAGES)]
+    while names:
+        name = names.pop()
+        path = folder / name
+        try:
+            if path.is_file():
+                with path.open("rb") as file:
+                    if format_of(file.read(HEAD_BYTES)) is not None:
+                        yield name
+            elif path.is_dir() and path.is_symlink():
+                yield name
+            elif path.is_dir():
+                inner = FolderSource(path, error=BatchRejected)
+                names += (f"{name}/{below}" for below in (*inner.names, *inner.litter))
+        except OSError:
+            yield name  # reading it reports the problem
+
+
 class FolderImages:
     """Hands out each image file of a batch folder once, so that those which no record asks for are left over."""
 
@@ -132,9 +158,12 @@ class FolderImages:
         self.path = path
         self._source = source
         self._by_stem: dict[str, str] = {}
-        self._others: list[str] = []
-        self.hidden = source.litter
-        """The hidden files and folders, which are not looked at."""
+        self._hidden_images = frozenset(_hidden_images(path, source.litter))
+        self._others = list(self._hidden_images)
+        reported = {system_prefix_of(name) for name in self._hidden_images}
+        self.hidden = tuple(name for name in source.litter if name not in reported)
+        """The hidden files and folders that are left out."""
+        self.charts = tuple(name for name in source.names if name in CHARTS)
         for name in source.names:
             if name in CHARTS or not (is_image(source, name) or (path / name).is_dir()):
                 continue
@@ -168,8 +197,10 @@ class FolderImages:
 
     def read_one(self, name: str) -> FolderImage:
         """Decode and hash a file."""
+        path = f"{self.path}/{name}"
         try:
-            image = read_image(self._source.read(name), f"{self.path}/{name}")
+            data = read_path(path) if name in self._hidden_images else self._source.read(name)
+            image = read_image(data, path)
         except (FileRejected, UsageError) as error:
             return FolderImage(name=name, image=None, error=UsageError(error.message))
         return FolderImage(name=name, image=image.without_pixels())

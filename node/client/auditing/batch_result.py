@@ -76,7 +76,9 @@ class BatchAudit:
     labels: LabelCheck | None
     """The columns of the folder's table that were `checked` and `not_checked`, and its `problems`."""
     hidden: tuple[str, ...]
-    """The folder's hidden files and folders, which were not looked at."""
+    """The folder's hidden files and folders that were left out. Those in `images/` were searched for images."""
+    charts: tuple[str, ...]
+    """The files that were left out because they have the names of the charts of `produce`."""
     is_misnamed: bool
     """Whether the folder's registration file names another batch, network or author than the audited ones."""
     withdrawals_proven: bool
