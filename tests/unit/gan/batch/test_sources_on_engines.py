@@ -17,6 +17,7 @@ from facechain.gan.batch.source import BatchSource
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import BUILT_IN, file_digest
 from facechain.gan.faces.training_framing import CROP_KEY
+from facechain.media.portraits.codes import SCENE
 from support.cluster_charts import skip_charts
 from support.commands import output
 from support.faces import made_faces, write_folder
@@ -39,6 +40,10 @@ def _in_a_folder_with_generators(tmp_path, monkeypatch):
     write_generator(Path("g.onnx"), side=16)
     model = onnx.load(write_portraits(Path("p.onnx"), side=16))
     model.metadata_props.add(key=CROP_KEY, value="0.5 0.5 0.5")
+    # The scene dominates, so that the filter rejects one image of a person and accepts the others.
+    weights = onnx.numpy_helper.to_array(model.graph.initializer[0]) / 8
+    weights[SCENE] *= 16
+    model.graph.initializer[0].raw_data = weights.tobytes()
     onnx.save(model, "p.onnx")
 
 
