@@ -36,6 +36,7 @@ class GeneratorChoice:
     restrictions: tuple[str, ...]
     micro_batch: int
     device: str
+    variety: str = "normal"
 
     @property
     def source(self) -> str | Path | None:
@@ -45,7 +46,7 @@ class GeneratorChoice:
     def portraits(self) -> PortraitOptions:
         from ...gan.faces.portrait_options import PortraitOptions
 
-        return PortraitOptions.parse(self.restrictions, per_person=self.per_person)
+        return PortraitOptions.parse(self.restrictions, per_person=self.per_person, variety=self.variety)
 
     def open(self) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
         """Load the generator and its records, and say if it is non-commercial or unfinished."""
@@ -124,6 +125,13 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
             metavar="NAME=VALUE,...",
             help="Draw only portraits with one of these values of age, sex, skin, yaw, smile or glasses, such as "
             "age=20-29,30-49. Repeat it for several attributes. [default: balanced in age, sex and skin]",
+        ),
+        click.option(
+            "--variety",
+            type=click.Choice(["low", "normal", "high"], case_sensitive=False),
+            default="normal",
+            help="How much portraits differ. low has the fewest flaws, for avatars. high varies each person's "
+            "images more, for training recognisers.",
         ),
         micro_batch_option,
         device_option,

@@ -150,6 +150,7 @@ class _ProducerOptions:
         "Generator": [
             "--per-person",
             "--with",
+            "--variety",
             "--first",
             "--checkpoint",
             "--micro-batch",

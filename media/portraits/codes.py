@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 from ...consensus.latent_vectors import OFFSET, SCALE, UNIFORMS_PER_VALUE, latent_stream
 from .labels import PortraitRequest, portrait_request
 from .options import ATTRIBUTES, PortraitOptions
+from .varieties import MAX_JITTER, PART_SIZES, UNIT, VARIETIES
 
 PERSON: Final = slice(0, 96)
 SCENE: Final = slice(PERSON.stop, 122)
@@ -33,11 +34,7 @@ def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray
     Raises:
         ValueError: the seed is not 32 bytes, or an index or the dimension is out of range.
     """
-    streams = b"".join(latent_stream(seed, index, dimension) for index in indices)
-    uniforms = np.frombuffer(streams, dtype=">u2").astype(np.int32)
-    sums = uniforms.reshape(len(indices), dimension, UNIFORMS_PER_VALUE).sum(axis=2) - OFFSET
-    latents: NDArray[np.float32] = sums.astype(np.float32) / np.float32(SCALE)
-    return latents
+    return (_latent_integers(seed, indices, dimension) / SCALE).astype(np.float32)
 
 
 def portrait_codes(
@@ -45,11 +42,31 @@ def portrait_codes(
 ) -> tuple[NDArray[np.float32], list[PortraitRequest]]:
     """Return the generator's input (N, DIMENSION) for the images `indices`, and what each row requests.
 
-    The scene comes from the latent vector of the image's index, and the person from that of the person's number.
+    It mixes the latent vector of the person's number with that of the image's index, as the variety says.
     """
+    variety, sixteenth = VARIETIES[options.variety], SCALE // UNIT
     requests = [portrait_request(seed, index, options) for index in indices]
-    codes = latent_batch(seed, indices, DIMENSION)
-    codes[:, PERSON] = latent_batch(seed, [request.person for request in requests], DIMENSION)[:, PERSON]
+    person = _latent_integers(seed, [request.person for request in requests], REQUESTED.start)
+    drawn = _latent_integers(seed, indices, DIMENSION + PERSON.stop)
+    # The start of an image's latent vector is also the person of that number, so later values take its place.
+    image = np.hstack([drawn[:, DIMENSION:], drawn[:, SCENE]])
+    codes = np.empty((len(indices), DIMENSION), dtype=np.int64)
+    codes[:, : REQUESTED.start] = (
+        person * np.repeat(variety.person, PART_SIZES) + image * np.repeat(variety.image, PART_SIZES)
+    ) // UNIT
+    for column, shift in variety.shifts.items():
+        codes[:, column] += shift * sixteenth
     for name, column in COLUMNS.items():
-        codes[:, column] = [ATTRIBUTES[name][request.attributes[name]] for request in requests]
-    return codes, requests
+        numbers = {value: number * UNIT for value, number in ATTRIBUTES[name].items()}
+        numbers.update(variety.values.get(name, {}))
+        codes[:, column] = [numbers[request.attributes[name]] * sixteenth for request in requests]
+    for name, weight in variety.jitter.items():
+        jitter = drawn[:, COLUMNS[name]] * weight // UNIT
+        codes[:, COLUMNS[name]] += jitter.clip(-MAX_JITTER * sixteenth, MAX_JITTER * sixteenth)
+    return (codes / SCALE).astype(np.float32), requests
+
+
+def _latent_integers(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.int64]:
+    streams = b"".join(latent_stream(seed, index, dimension) for index in indices)
+    uniforms = np.frombuffer(streams, dtype=">u2").reshape(len(indices), dimension, UNIFORMS_PER_VALUE)
+    return np.asarray(uniforms.sum(axis=2, dtype=np.int64) - OFFSET)

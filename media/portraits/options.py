@@ -24,7 +24,12 @@ PERSON_ATTRIBUTES: Final = ("age", "sex", "skin")
 """The attributes that belong to the person. The others may differ between the images of one person."""
 
 SAMPLING: Final = "facechain-portrait-sampling-1"
-"""The name of the rules that lead from a seed to the generator's input. A stage records it beside the options."""
+SAMPLINGS: Final = {
+    "low": "facechain-portrait-sampling-low-1",
+    "normal": SAMPLING,
+    "high": "facechain-portrait-sampling-high-1",
+}
+"""For each variety, the name of the rules that lead from a seed to the generator's input. A stage records it."""
 MAX_PER_PERSON: Final = 1_000
 
 
@@ -36,12 +41,18 @@ class PortraitOptions:
     """The number of consecutive images that show one person."""
     allowed: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The attributes that the user restricted, each with its values. `parse` checks them and puts them in order."""
+    variety: str = "normal"
+    """A key of `SAMPLINGS`. It changes the images, but not their labels."""
 
     def __post_init__(self) -> None:
         check_range("the number of images per person", self.per_person, 1, MAX_PER_PERSON)
+        if self.variety not in SAMPLINGS:
+            raise ConfigError(
+                f"there is no variety {self.variety!r:.80}", hint=f"choose from {', '.join(SAMPLINGS)}"
+            )
 
     @classmethod
-    def parse(cls, restrictions: Iterable[str] = (), *, per_person: int = 1) -> Self:
+    def parse(cls, restrictions: Iterable[str] = (), *, per_person: int = 1, variety: str = "normal") -> Self:
         """Read restrictions such as `age=20-29,30-49`. Order, letter case and repetition make no difference.
 
         Raises:
@@ -67,7 +78,7 @@ class PortraitOptions:
             for name, values in ATTRIBUTES.items()
             if name in chosen
         )
-        return cls(per_person=per_person, allowed=allowed)
+        return cls(per_person=per_person, allowed=allowed, variety=variety.lower())
 
     @classmethod
     def from_details(cls, details: Mapping[str, str]) -> Self:
@@ -77,12 +88,13 @@ class PortraitOptions:
             ConfigError: the stage has no options, or follows rules that this release does not know.
         """
         per_person = details.get("per_person", "")
-        if details.get("sampling") != SAMPLING or not per_person.isdecimal():
+        variety = next((key for key, name in SAMPLINGS.items() if name == details.get("sampling")), None)
+        if variety is None or not per_person.isdecimal():
             raise ConfigError(
                 "the registration does not state the portrait options in a form that this release knows",
                 hint="a later release of facechain may be able to read them",
             )
-        return cls.parse(details.get("with", "").split(), per_person=int(per_person))
+        return cls.parse(details.get("with", "").split(), per_person=int(per_person), variety=variety)
 
     @property
     def restrictions(self) -> tuple[str, ...]:
@@ -92,7 +104,7 @@ class PortraitOptions:
     def details(self) -> dict[str, object]:
         """Return the details with which a generation stage records these options."""
         restricted = {"with": " ".join(self.restrictions)} if self.allowed else {}
-        return {"sampling": SAMPLING, "per_person": self.per_person, **restricted}
+        return {"sampling": SAMPLINGS[self.variety], "per_person": self.per_person, **restricted}
 
     def values(self, name: str) -> tuple[str, ...]:
         """Return the values that the attribute `name` may take."""

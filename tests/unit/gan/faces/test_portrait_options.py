@@ -61,8 +61,20 @@ def test_codes_never_change_because_registered_images_depend_on_them():
     assert hashlib.sha256(np.stack(codes).astype("<f4").tobytes()).hexdigest()[:16] == "ed860b644cedd11e"
 
 
-def test_spelling_and_order_do_not_matter_and_a_stage_gives_the_options_back():
-    options = PortraitOptions.parse(["Sex = Female", "age=30-49", "age=20-29, 30-49"], per_person=4)
+@pytest.mark.parametrize("variety", ["low", "high"])
+def test_a_variety_keeps_the_labels_and_each_label_is_nearest_to_its_number(variety):
+    codes, requests = portrait_codes(SEED, range(300), PortraitOptions(per_person=3, variety=variety))
+    assert requests == portrait_codes(SEED, range(300), PortraitOptions(per_person=3))[1]
+    for name, values in ATTRIBUTES.items():
+        nearest = np.abs(codes[:, [COLUMNS[name]]] - list(values.values())).argmin(axis=1)
+        assert [list(values)[place] for place in nearest] == [row.attributes[name] for row in requests]
+
+
+@pytest.mark.parametrize("variety", ["low", "normal", "High"])
+def test_spelling_and_order_do_not_matter_and_a_stage_gives_the_options_back(variety):
+    options = PortraitOptions.parse(
+        ["Sex = Female", "age=30-49", "age=20-29, 30-49"], per_person=4, variety=variety
+    )
     assert options.restrictions == ("age=20-29,30-49", "sex=female")
     details = {name: str(value) for name, value in options.details().items()}
     assert PortraitOptions.from_details(details) == options
