@@ -14,3 +14,19 @@ This package never talks to a node. Each step describes itself in a stage record
 records of its inputs. The command line signs and submits these records with the batch, and they become each
 image's provenance.
 """
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .faces.portraits import Portraits
+
+__all__ = ("Portraits",)
+
+if not TYPE_CHECKING:  # imported on first use, because most commands need neither NumPy nor ONNX Runtime
+
+    def __getattr__(name: str) -> object:
+        if name != "Portraits":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from .faces.portraits import Portraits
+
+        return Portraits

@@ -10,7 +10,12 @@ from importlib import import_module
 from itertools import zip_longest
 from typing import Final
 
-PACKAGES: Final = ("facechain.node.client", "facechain.media.marks", "facechain.media.anonymization")
+PACKAGES: Final = (
+    "facechain.node.client",
+    "facechain.media.marks",
+    "facechain.media.anonymization",
+    "facechain.gan",
+)
 SIGNATURE_COLUMNS: Final = 96
 SECTION: Final = re.compile(
     r"^(Args|Attributes|Returns|Yields|Raises):\n((?: {4}.*(?:\n|\Z))+)", re.MULTILINE

@@ -1,0 +1,79 @@
+"""Gives programs the faces of the built-in generator `portraits`, one at a time and without files."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ...consensus.latent_vectors import MAX_INDEX, SEED_BYTES
+from ...media.dataset.people import portrait_columns
+from ...media.portraits.options import PortraitOptions
+from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
+from ...media.regeneration import render_portrait
+from ..errors import ConfigError, check_range
+from ..model.latents import parse_seed
+
+
+class Portraits:
+    """The images and labels that `facechain generate --generator portraits` writes, each generated when it is read.
+
+    `portraits[index]` is a pair: an RGB array of uint8 with the shape (128, 128, 3), and a dict with the columns of
+    `metadata.jsonl`, such as `person` and `age`. The labels name what was requested. No release filter is applied.
+
+    It computes on one core, and needs no PyTorch. Threads may share it, and it is a data set for PyTorch's
+    `DataLoader` with any number of workers.
+
+    Args:
+        seed: text or a number, as for `--seed`, or the seed's 32 bytes.
+        count: the number of images. An image does not depend on it.
+        per_person: the number of consecutive images that show one person.
+        variety: `low` for avatars, `normal`, or `high` for training recognisers.
+        restrictions: values of `--with`, such as `["age=20-29,30-49", "glasses=no"]`.
+
+    Raises:
+        ConfigError: an argument is unknown or out of range.
+    """
+
+    def __init__(
+        self,
+        seed: str | int | bytes,
+        *,
+        count: int,
+        per_person: int = 1,
+        variety: str = "normal",
+        restrictions: Iterable[str] = (),
+    ) -> None:
+        check_range("the number of images", count, 0, MAX_INDEX + 1)
+        self._indices = range(count)
+        self._seed = seed if isinstance(seed, bytes) else parse_seed(str(seed))
+        if len(self._seed) != SEED_BYTES:
+            raise ConfigError(
+                f"the seed has {len(self._seed)} bytes", hint=f"give {SEED_BYTES} bytes, or any text"
+            ).with_values(expected=f"{SEED_BYTES} bytes", got=str(len(self._seed)))
+        restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
+        self._options = PortraitOptions.parse(restrictions, per_person=per_person, variety=variety)
+
+    def __len__(self) -> int:
+        return len(self._indices)
+
+    def __iter__(self) -> Iterator[tuple[NDArray[np.uint8], dict[str, Any]]]:
+        return (self[index] for index in self._indices)
+
+    def __getitem__(self, index: int) -> tuple[NDArray[np.uint8], dict[str, Any]]:
+        pixels = render_portrait(
+            PortraitRecipe(seed=self._seed, options=self._options), self._position(index)
+        )
+        return pixels.to_array().copy(), self.labels(index)
+
+    def labels(self, index: int) -> dict[str, Any]:
+        """Return the labels of an image without generating it."""
+        return portrait_columns(self._seed, self._position(index), self._options, PORTRAITS_SHA256.hex())
+
+    def _position(self, index: int) -> int:
+        if not -len(self) <= operator.index(index) < len(self):
+            raise IndexError(f"there is no image {index} among {len(self)} portraits")
+        return self._indices[index]

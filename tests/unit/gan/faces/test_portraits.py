@@ -1,0 +1,61 @@
+import json
+import pickle
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from PIL import Image
+from torch.utils.data import DataLoader
+
+from facechain.cli.main import run
+from facechain.gan import Portraits
+from facechain.gan.errors import ConfigError
+
+
+@pytest.mark.parametrize("variety", ["low", "normal", "high"])
+def test_images_and_labels_equal_those_of_the_command(tmp_path, variety):
+    command = f"generate --generator portraits --seed 7 --count 4 --per-person 2 --with sex=male --variety {variety}"
+    assert run([*command.split(), "--out", str(tmp_path / "faces")]) == 0
+    rows = map(json.loads, (tmp_path / "faces/metadata.jsonl").read_text().splitlines())
+    portraits = Portraits(7, count=4, per_person=2, restrictions="sex=male", variety=variety)
+    for (image, labels), row in zip(portraits, rows, strict=True):
+        with Image.open(tmp_path / "faces" / row.pop("file_name")) as written:
+            assert np.array_equal(image, written)
+        assert labels == row
+
+
+def test_workers_of_a_data_loader_give_the_same_images():
+    portraits = Portraits("loader", count=4, per_person=2)
+    expected = [image for image, _ in portraits]
+    batches = list(DataLoader(pickle.loads(pickle.dumps(portraits)), batch_size=2, num_workers=2))
+    assert np.array_equal(np.concatenate([images for images, _ in batches]), expected)
+    assert [labels["person"].tolist() for _, labels in batches] == [[0, 0], [1, 1]]
+
+
+def test_it_needs_no_extra():
+    blocked = "import sys; sys.modules.update(torch=None, sklearn=None, scipy=None, safetensors=None)"
+    program = (
+        f"{blocked}; from facechain.gan import Portraits; print(Portraits('a', count=2**32)[-1][0].shape)"
+    )
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "(128, 128, 3)\n"
+
+
+def test_indices_work_as_in_a_list():
+    portraits = Portraits(bytes(32), count=3)
+    assert portraits.labels(-1) == portraits.labels(np.int64(2)) != portraits.labels(1)
+    with pytest.raises(IndexError, match="no image 3 among 3"):
+        portraits[3]
+
+
+@pytest.mark.parametrize(
+    "wrong, message",
+    [
+        ({"seed": b"short"}, "5 bytes"),
+        ({"count": -1}, "number of images"),
+        ({"variety": "wild"}, "low, normal, high"),
+    ],
+)
+def test_a_wrong_argument_is_refused_at_once(wrong, message):
+    with pytest.raises(ConfigError, match=message):
+        Portraits(**{"seed": "a", "count": 1} | wrong)
