@@ -16,11 +16,11 @@ import torch
 from anonymize.figures import report_goals, show
 from portraits import goals
 from portraits.faces import Faces
-from portraits.recognition import recognition
 from threadpoolctl import threadpool_limits
 
 from facechain.gan.faces.contact_sheets import sample_grid
 from facechain.gan.malloc_tuning import keep_large_blocks
+from facechain.media.portraits.options import SAMPLINGS
 
 PARTS = {
     "selection": (goals.selection, "fairface"),
@@ -29,7 +29,6 @@ PARTS = {
     "attributes": (goals.attributes, "fairface"),
     "closeness": (goals.closeness, "fairface"),
     "runtimes": (goals.runtimes, "fairface"),
-    "recognition": (recognition, "data"),
 }
 """For each part: its function, and the option that it needs."""
 
@@ -40,19 +39,12 @@ def parse():
     add("--generator", default="portraits", help="a built-in name, an ONNX file or a run folder")
     add("--fairface", type=Path, required=True, help="FairFace as it is published")
     add("--run", type=Path, help="a training run on FairFace, whose labels save a quarter of an hour")
-    add(
-        "--data", type=Path, help="aligned faces of CelebA with labels.csv, for the smile and for recognition"
-    )
+    add("--data", type=Path, help="aligned faces of CelebA with labels.csv, for the smile")
     add("--recognizer", type=Path, help="a face recogniser in ONNX form, as for the anonymiser's benchmark")
     add("--detector", type=Path, help="YuNet's file; without it, it is downloaded")
     add("--faces", type=int, default=1000, help="faces on each side of a comparison [default: 1000]")
     add("--judge-faces", type=int, default=6000, help="real faces that the judges learn from [default: 6000]")
-    add(
-        "--recognition-images",
-        type=int,
-        default=16000,
-        help="images that a recogniser learns from [default: 16000]",
-    )
+    add("--variety", choices=SAMPLINGS, default="normal", help="the goals are those of normal")
     add("--validation", action="store_true", help="judge on the held-out part of `train`, to choose a model")
     add("--part", action="append", choices=PARTS, help="leave the other parts out")
     add(

@@ -91,7 +91,8 @@ class Faces:
 
     def batch(self, count, per_person=1):
         """Return the first images of a batch without `--with`, and their codes."""
-        codes = portrait_codes(SEED, range(count), PortraitOptions(per_person=per_person))[0]
+        asked = PortraitOptions(per_person=per_person, variety=self.options.variety)
+        codes = portrait_codes(SEED, range(count), asked)[0]
         return self.draw(codes), codes
 
     def draw(self, codes):

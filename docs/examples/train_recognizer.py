@@ -1,0 +1,270 @@
+"""Trains a face recogniser on synthetic people alone, and tests it on LFW's pairs of real faces.
+
+    python train_recognizer.py RUN --lfw lfw-deepfunneled/ --pairs pairs.txt --detector yunet.onnx
+
+The network starts from random weights, and sees only images and people's numbers. It uses a GPU if there is one.
+The folder RUN keeps the images and a checkpoint, so the same command continues after a stop.
+"""
+
+import argparse
+import json
+import sys
+from pathlib import Path
+
+import cv2
+import numpy as np
+import torch
+from PIL import Image
+from torch import nn
+from torch.nn import functional
+
+from facechain.gan import Portraits
+
+POINTS = np.float32([[37.7, 43.1], [88.8, 43.4], [61.2, 71.8], [40.5, 93.3], [85.7, 93.7]])
+"""Where a portrait of 128 pixels has its eyes, its nose and the corners of its mouth."""
+SIDE, EMBEDDING, BATCH = 48, 128, 128
+MARGIN, SCALE = 0.2, 24
+"""The parameters of the CosFace loss (Wang et al. 2018)."""
+RATE, DECAY = 0.03, 0.1
+SAVE_IMAGES, SAVE_STEPS = 2000, 100
+DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
+
+
+def synthetic_people(people, per_person, variety):
+    ages = ["age=10-19,20-29,30-49,50-69"]
+    return Portraits(
+        "recognizer", count=people * per_person, per_person=per_person, variety=variety, restrictions=ages
+    )
+
+
+class BatchFolder:
+    """The images and labels of a folder that `facechain produce` or `facechain fetch` wrote."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.rows = [json.loads(line) for line in (folder / "metadata.jsonl").read_bytes().splitlines()]
+
+    def __len__(self):
+        return len(self.rows)
+
+    def __getitem__(self, index):
+        with Image.open(self.folder / self.rows[index]["file_name"]) as image:
+            return np.array(image.convert("RGB")), self.rows[index]
+
+
+def shrink(image):
+    return torch.from_numpy(cv2.resize(np.asarray(image), (SIDE, SIDE), interpolation=cv2.INTER_AREA))
+
+
+def save(value, path):
+    torch.save(value, path.with_suffix(".part"))
+    path.with_suffix(".part").replace(path)
+
+
+def collect(faces, run, workers):
+    """Return small copies of all images, and their people. Each is generated once, since that is the slow part."""
+    images, people = [], []
+    for first in range(0, len(faces), SAVE_IMAGES):
+        path, indices = run / f"images-{first}.pt", range(first, min(first + SAVE_IMAGES, len(faces)))
+        if not path.exists():
+            items = list(torch.utils.data.DataLoader(faces, None, sampler=indices, num_workers=workers))
+            save(
+                (torch.stack([shrink(image) for image, _ in items]), [row["person"] for _, row in items]),
+                path,
+            )
+            print(f"{indices.stop} of {len(faces)} images", file=sys.stderr)
+        small, shown = torch.load(path, weights_only=True)
+        images.append(small)
+        people += shown
+    return torch.cat(images), torch.from_numpy(np.unique(people, return_inverse=True)[1])
+
+
+class Residual(nn.Sequential):
+    def forward(self, features):
+        return features + super().forward(features)
+
+
+def new_network(width):
+    def layer(before, after, stride=1):
+        return (
+            nn.Conv2d(before, after, 3, stride, 1, bias=False),
+            nn.BatchNorm2d(after),
+            nn.ReLU(inplace=True),
+        )
+
+    torch.manual_seed(0)
+    layers = [*layer(3, width, 2)]
+    for before, after in ((width, 2 * width), (2 * width, 4 * width), (4 * width, 6 * width)):
+        layers += [*layer(before, after, 2), Residual(*layer(after, after), *layer(after, after))]
+    head = nn.Flatten(), nn.Linear(6 * width * (SIDE // 16) ** 2, EMBEDDING), nn.BatchNorm1d(EMBEDDING)
+    return nn.Sequential(*layers, *head).to(DEVICE, memory_format=torch.channels_last)
+
+
+def planes(images):
+    return images.to(DEVICE).permute(0, 3, 1, 2) / 255
+
+
+def embed(network, images):
+    """Return a vector of length 1 for each image. Brightness and contrast are removed first."""
+    images = functional.group_norm(images, 1).contiguous(memory_format=torch.channels_last)
+    return functional.normalize(network(images))
+
+
+def augment(images):
+    """Add what photographs have and portraits lack: poor alignment, uneven light, blur and covered parts."""
+
+    def normal(*shape):
+        return torch.randn(len(images), *shape, device=DEVICE)
+
+    def smooth(channels, knots):
+        return functional.interpolate(
+            normal(channels, knots, knots), SIDE, mode="bilinear", align_corners=True
+        )
+
+    moves = torch.eye(2, 3, device=DEVICE) + 0.035 * normal(2, 3)
+    moves[:, 0] *= normal(1).sign()
+    grid = functional.affine_grid(moves, images.shape, align_corners=False)
+    grid[..., 0] += (
+        0.09 * normal(1, 1) * (1 - 2.5 * grid[..., 0].square()).clamp(-1)
+    )  # turns the head a little
+    images = functional.grid_sample(images, grid, padding_mode="border", align_corners=False)
+    images = torch.where(smooth(1, 5) > 1.4, images.roll(1, 0).flip(2), images)
+    blur = torch.full((3, 1, 3, 3), 1 / 9, device=DEVICE)
+    blurred = functional.conv2d(functional.pad(images, (1,) * 4, "replicate"), blur, groups=3)
+    images = images.lerp(blurred, (0.2 + 0.6 * normal(1, 1, 1)).clamp(max=1))
+    images = images.lerp(images.mean(1, keepdim=True), 0.1 + 0.3 * normal(1, 1, 1))
+    light = (0.2 * normal(1, 1, 1) + 0.25 * smooth(1, 3)).exp() * (0.07 * normal(3, 1, 1)).exp()
+    return ((images * light).clamp(1e-3, 1).log() * (0.25 * normal(1, 1, 1)).exp()).exp()
+
+
+class Muon(torch.optim.Optimizer):
+    """Momentum with orthogonalised steps (Jordan et al. 2024). PyTorch's own Muon takes no convolutions."""
+
+    @torch.no_grad()
+    def step(self):
+        (group,) = self.param_groups
+        for weight in group["params"]:
+            momentum = self.state[weight].setdefault("momentum", torch.zeros_like(weight))
+            update = weight.grad.lerp(momentum.lerp_(weight.grad, 0.1), 0.9).flatten(1)
+            update /= update.norm() + 1e-12
+            for _ in range(4):
+                gram = update @ update.T
+                update = 3.4445 * update + (2.0315 * gram @ gram - 4.775 * gram) @ update
+            weight.sub_(update.view(weight.shape) + DECAY * weight, alpha=group["lr"])
+
+
+def train(network, images, people, epochs, checkpoint):
+    centres = nn.Linear(EMBEDDING, int(people.max()) + 1, bias=False, device=DEVICE)
+    optimizers = (
+        Muon([weight for weight in network.parameters() if weight.ndim > 1], {}),
+        torch.optim.Adam([centres.weight, *(weight for weight in network.parameters() if weight.ndim == 1)]),
+    )
+    parts, done, steps = (network.train(), centres, *optimizers), 0, epochs * len(images) // BATCH
+    if checkpoint.exists():
+        done, states = torch.load(checkpoint, DEVICE, weights_only=True)
+        for part, state in zip(parts, states, strict=True):
+            part.load_state_dict(state)
+    for step in range(done + 1, steps + 1):
+        torch.manual_seed(step)
+        rows = torch.randint(len(images), (BATCH,))
+        shown = people[rows].to(DEVICE)
+        cosines = embed(network, augment(planes(images[rows]))) @ functional.normalize(centres.weight).T
+        cosines[range(BATCH), shown] -= MARGIN
+        loss = functional.cross_entropy(SCALE * cosines, shown)
+        loss.backward()
+        for optimizer in optimizers:
+            optimizer.param_groups[0]["lr"] = RATE * min(step / 20, 2 * (1 - step / (steps + 1)))
+            optimizer.step()
+            optimizer.zero_grad()
+        if step % SAVE_STEPS == 0 or step == steps:
+            save((step, [part.state_dict() for part in parts]), checkpoint)
+            print(f"step {step} of {steps}: loss {loss.item():.2f}", file=sys.stderr)
+
+
+def align(image, detector):
+    """Frame the face in the middle of a square RGB image like a portrait. If none is found, the middle is cut out."""
+    found = detector.detect(cv2.resize(image[..., ::-1], (160, 160), interpolation=cv2.INTER_AREA))[1]
+    points = POINTS * 0.55 + (45, 48)
+    if found is not None:
+        points = found[np.abs(found[:, :2] + found[:, 2:4] / 2 - 80).sum(1).argmin(), 4:14].reshape(5, 2)
+    matrix = cv2.estimateAffinePartial2D(points * len(image) / 160, POINTS, ransacReprojThreshold=999)[0]
+    return cv2.warpAffine(image, matrix, (128, 128), flags=cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
+
+
+def open_detector(path):
+    return cv2.FaceDetectorYN.create(str(path), "", (160, 160), 0.5)
+
+
+def read_lfw(folder, listing, detector):
+    """Return the aligned faces, the two rows of each pair among them, and whether each pair shows one person."""
+    lines = [line.split() for line in listing.read_text().splitlines()[1:] if line.strip()]
+    named = [((line[0], line[1]), (line[0 if len(line) == 3 else 2], line[-1])) for line in lines]
+    files = [f"{name}/{name}_{int(number):04}.jpg" for pair in named for name, number in pair]
+    files, rows = np.unique(files, return_inverse=True)
+    faces = [shrink(align(np.array(Image.open(folder / file).convert("RGB")), detector)) for file in files]
+    return torch.stack(faces), rows.reshape(-1, 2), np.array([len(line) == 3 for line in lines])
+
+
+@torch.no_grad()
+def similarities(network, faces, pairs):
+    network.eval()
+    vectors = [
+        embed(network, part) + embed(network, part.flip(3)) for part in map(planes, faces.split(BATCH))
+    ]
+    return functional.normalize(torch.cat(vectors)).cpu().numpy()[pairs].prod(1).sum(1)
+
+
+def fold_accuracies(scores, same):
+    """Return the accuracy in each of ten folds, in per cent, with the threshold that is best for the other nine."""
+    right = ((scores > np.sort(scores)[:, None]) == same).reshape(len(scores), 10, -1).mean(2)
+    return 100 * right[(right.sum(1, keepdims=True) - right).argmax(0), range(10)]
+
+
+def parse_options(arguments):
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    add = parser.add_argument
+    add("run", type=Path, help="the folder for the images and the checkpoint")
+    add("--batch", help="learn from this batch folder, instead of generating people")
+    add("--people", type=int, default=1000, help="default: %(default)s")
+    add("--per-person", type=int, default=16, help="default: %(default)s")
+    add("--variety", default="high", help="default: %(default)s")
+    add("--epochs", type=int, default=8, help="default: %(default)s")
+    add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
+    add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate images")
+    add("--lfw", type=Path, help="LFW's images, in a folder for each person; without it, nothing is tested")
+    add("--pairs", type=Path, help="LFW's pairs.txt")
+    add("--detector", type=Path, help="YuNet's ONNX file")
+    options = parser.parse_args(arguments)
+    if options.lfw and not all(
+        path and path.exists() for path in (options.lfw, options.pairs, options.detector)
+    ):
+        parser.error("the test needs --lfw, --pairs and --detector, and all three must exist")
+    return options
+
+
+def main(arguments=None):
+    options = parse_options(arguments)
+    if options.batch:
+        faces = BatchFolder(Path(options.batch))
+    else:
+        faces = synthetic_people(options.people, options.per_person, options.variety)
+    source = (
+        options.batch or f"{options.people} x {options.per_person} portraits of {options.variety} variety"
+    )
+    record = options.run / "source.pt"
+    if record.exists() and (earlier := torch.load(record, weights_only=True)) != source:
+        sys.exit(f"{options.run} holds the images of {earlier}. Name another folder.")
+    options.run.mkdir(parents=True, exist_ok=True)
+    save(source, record)
+    images, people = collect(faces, options.run, options.workers)
+    network = new_network(options.width)
+    checkpoint = options.run / f"width-{options.width}-epochs-{options.epochs}.pt"
+    train(network, images, people, options.epochs, checkpoint)
+    if options.lfw:
+        tested, pairs, same = read_lfw(options.lfw, options.pairs, open_detector(options.detector))
+        folds = fold_accuracies(similarities(network, tested, pairs), same)
+        print(f"LFW: {folds.mean():.2f}%, with a standard error of {folds.std(ddof=1) / 10**0.5:.2f}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,82 @@
+"""The example that trains a face recogniser, on a few people."""
+
+import importlib.util
+import itertools
+from pathlib import Path
+from types import SimpleNamespace
+
+import cv2
+import numpy as np
+import pytest
+import torch
+from PIL import Image
+
+from facechain.cli.main import run
+
+SMALL = ("--people", "4", "--per-person", "4", "--width", "4", "--workers", "0")
+
+
+@pytest.fixture
+def example(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    path = Path(__file__).parents[2] / "docs/examples/train_recognizer.py"
+    spec = importlib.util.spec_from_file_location(path.stem, path)
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    module.BATCH, module.SAVE_IMAGES, module.SAVE_STEPS = 16, 6, 4
+    return module
+
+
+def test_it_learns_the_people_of_a_folder(example):
+    command = "generate --generator portraits --seed a --count 16 --per-person 4 --variety high --out faces"
+    assert run(command.split()) == 0
+    images, people = example.collect(example.BatchFolder(Path("faces")), Path(), 0)
+    pairs = np.array(list(itertools.combinations(range(16), 2)))
+    same, network = np.equal(*people.numpy()[pairs].T), example.new_network(4)
+
+    def accuracy():
+        return example.fold_accuracies(example.similarities(network, images, pairs), same).mean()
+
+    untrained = accuracy()
+    example.train(network, images, people, 60, Path("checkpoint.pt"))
+    assert untrained < 92 < accuracy()
+
+
+def test_a_run_that_is_stopped_after_every_save_ends_like_an_unbroken_one(example, monkeypatch):
+    example.main(["whole", *SMALL, "--epochs", "8"])
+    save = example.save
+
+    def save_and_stop(value, path):
+        save(value, path)
+        if path.stem != "source":
+            raise InterruptedError
+
+    monkeypatch.setattr(example, "save", save_and_stop)
+    for _ in range(5):
+        with pytest.raises(InterruptedError):
+            example.main(["stopped", *SMALL, "--epochs", "8"])
+    whole, stopped = (torch.load(Path(name, "width-4-epochs-8.pt"))[1][0] for name in ("whole", "stopped"))
+    torch.testing.assert_close(stopped, whole)
+    with pytest.raises(SystemExit, match="holds the images of 4 x 4 portraits of high variety"):
+        example.main(["stopped", *SMALL, "--variety", "low"])
+
+
+def test_a_fold_is_judged_with_the_threshold_of_the_other_nine(example):
+    same = np.tile([True, False], 10)
+    scores = same + np.repeat([5] + [0] * 9, 2)
+    assert example.fold_accuracies(scores, same).tolist() == [50] + [100] * 9
+
+
+def test_pairs_are_read_and_the_middle_face_is_framed_like_a_portrait(example):
+    portraits = [image for image, _ in example.synthetic_people(3, 1, "low")]
+    for name, image in zip(("Ann/Ann_0001", "Ann/Ann_0012", "Bo/Bo_0002"), portraits, strict=True):
+        Path(name).parent.mkdir(exist_ok=True)
+        Image.fromarray(cv2.copyMakeBorder(image, *[96] * 4, cv2.BORDER_REPLICATE)).save(
+            f"{name}.jpg", quality=95
+        )
+    Path("pairs.txt").write_text("10\t300\nAnn\t1\t12\nBo\t2\tAnn\t1\n\n")
+    middle = np.float32([48, 48, 64, 64, *(example.POINTS / 2 + 48).ravel()])
+    detector = SimpleNamespace(detect=lambda _: (1, np.stack([middle / 4, middle])))
+    faces, pairs, same = example.read_lfw(Path(), Path("pairs.txt"), detector)
+    assert (pairs.tolist(), same.tolist()) == ([[0, 1], [2, 0]], [True, False])
+    assert (faces.float() - torch.stack([example.shrink(image) for image in portraits])).abs().mean() < 2
