@@ -60,6 +60,7 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
     draw = events.random
     table: tuple[tuple[Any, str, object], ...] = (
         (time, "monotonic", lambda: events.now),
+        (time, "thread_time", lambda: 0.0),
         (time, "time_ns", partial(_time_ns, events)),
         (secrets, "token_bytes", draw.randbytes),
         (secrets, "randbits", draw.getrandbits),
