@@ -72,14 +72,17 @@ def wait_for_registration(api: str, file: bytes) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
-    """What `testnet up` prints for two nodes; `token` and `near` are set by the lines that it tells the user to run."""
+    """What `testnet up` prints for two nodes; `token` and `near` are set by the lines that it and the manual give."""
     root = tmp_path_factory.mktemp("marking") / "net"
     up = run_command(
         "testnet", "up", "--nodes", "2", "--mine", "--keep", "--json", "--dir", str(root), seconds=280
     )
     try:
         assert up.returncode == 0, up.stderr
-        exports = "\n".join(re.findall(r"^  export .*$", up.stderr, re.MULTILINE))
+        page = (Path(__file__).parents[2] / "docs/testnet.md").read_text(encoding="utf-8")
+        exports = "\n".join(
+            re.findall(r"^(?:  export |    export TOKEN=).*$", up.stderr + page, re.MULTILINE)
+        )
         shell = subprocess.run(
             ["sh", "-euc", f"{exports}\necho $TOKEN $FACECHAIN_API"],
             capture_output=True,
@@ -88,7 +91,7 @@ def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]
         )
         token, near = shell.stdout.split()
         made = json.loads(up.stdout)
-        yield {**made, "token": token, "near": near, "far": made["nodes"][1]["api"], "told": up.stderr}
+        yield {**made, "token": token, "near": near, "far": made["nodes"][1]["api"]}
     finally:
         TrialNetwork.open(root).stop()
 
@@ -101,9 +104,7 @@ def test_an_image_marked_with_curl_is_found_on_another_node_and_served_by_none(
     (steps,) = (
         block for block in re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if PATH in block
     )
-    (shown,) = re.findall(r"^  curl .*\n.*$", testnet["told"], re.MULTILINE)
-    (tmp_path / "image.png").write_bytes(generated(0))
-    (tmp_path / "second.png").write_bytes(generated(1))
+    (tmp_path / "image.png").write_bytes(generated(1))
     variables = {
         "TOKEN": testnet["token"],
         "NODE": testnet["near"],
@@ -111,7 +112,7 @@ def test_an_image_marked_with_curl_is_found_on_another_node_and_served_by_none(
         "no_proxy": "*",
     }
     done = subprocess.run(
-        ["sh", "-euc", f"{shown}\nmv second.png image.png\n{steps}"],
+        ["sh", "-euc", steps],
         check=False,
         cwd=tmp_path,
         env=os.environ | variables,

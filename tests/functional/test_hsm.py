@@ -31,7 +31,7 @@ def test_keys_in_the_hsm_grant_a_role_and_register_an_encrypted_batch(tmp_path, 
         server.node.blocks_after_submit = 1
         monkeypatch.setenv("FACECHAIN_API", server.url)
         monkeypatch.setenv("FACECHAIN_API_TOKEN", server.token)
-        output(capsys, "key", "rotate", "admin", "--key", "old", "--wait", "1")
+        output(capsys, "key", "rotate", "admin", "--key", "old", "--force", "--wait", "1")
         granting = ("role", "propose", "--grant", "submitter", "alice", "--key", "admin", "--wait", "1")
         output(capsys, *granting)
         output(
