@@ -6,6 +6,7 @@ How a page is read:
 - The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
+- `BATCH_ID` stands for the id that an earlier command printed after `batch`.
 - A `python` block is saved under the name in its first line.
 """
 
@@ -97,6 +98,10 @@ class Terminal:
             copied = find(commands, self.printed)
             assert copied, f"no command printed {commands}"
             commands = f"{copied[0]}\n"
+        if "BATCH_ID" in commands:
+            batch = re.search(r"^batch\s+([0-9a-f]{64})$", self.printed, re.MULTILINE)
+            assert batch, "no command printed a batch's id"
+            commands = commands.replace("BATCH_ID", batch[1])
         self.count += 1
         log = self.logs / f"{self.count}.txt"
         log.touch()
@@ -221,11 +226,10 @@ def test_anonymize(tmp_path: Path) -> None:
 
 
 def test_readme(tmp_path: Path) -> None:
-    """The reader brings the two files that the page asks for. Without the detector, `anonymize` gets `--aligned`."""
+    """The reader brings the photograph that the page asks for. Without the detector, `anonymize` gets `--aligned`."""
     has_detector = provide_detector(tmp_path / "hub")
-    for name, kind in (("images/cat.png", "PNG"), ("photos/party.jpg", "JPEG")):
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).write_bytes(file_of(scene(256, 256), kind))
+    (tmp_path / "photos").mkdir()
+    (tmp_path / "photos/party.jpg").write_bytes(file_of(scene(256, 256), "JPEG"))
     with terminal(tmp_path) as reader:
         for step in steps_of("README", ROOT):
             if not has_detector:
