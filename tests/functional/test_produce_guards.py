@@ -60,15 +60,17 @@ def test_first_does_not_publish_the_seed_of_a_batch_that_submit_made_private(
     known_to, silent, data_dir, capsys
 ):
     seed = output(capsys, *OWN, "--out", "batch", "--no-submit")["seed"]
+    more = (*OWN, "--seed", seed, "--first", "2")
+    output(capsys, *more, "--out", "queued", "--no-submit")
     private = ("submit", "--batch", "batch", "--private", *SEND)
     if known_to == "chain":
         assert output(capsys, *private)["warnings"] == []
         shutil.rmtree(data_dir / "outbox")
     else:
         assert run([*private, "--api", silent]) == 4
-    more = (*OWN, "--seed", seed, "--first", "2")
-    assert "would publish the seed of a private batch" in refusal(capsys, *more, "--out", "more")
-    assert run([*more, "--out", "queued", "--api", silent]) == 4
+    said = {"chain": "would publish the seed of a private batch", "outbox": "private batch has this seed"}
+    assert said[known_to] in refusal(capsys, *more, "--out", "more")
+    assert run(["submit", "--batch", "queued", *SEND, "--api", silent]) == 4
     assert run(["submit", "--resume"]) == 3
     assert "would publish the seed" in capsys.readouterr().err
     assert run(["audit", "queued/images/00000002.png"]) == 1
