@@ -128,7 +128,7 @@ def terminal(home: Path, *prefix: str, is_warm: bool = False) -> Iterator[Termin
     (home / "logs").mkdir()
     environment = os.environ | {
         "HOME": str(home),
-        "XDG_DATA_HOME": str(home),
+        "XDG_DATA_HOME": str(home / "data"),
         "HF_HUB_CACHE": str(home / "hub"),
         "HF_HUB_OFFLINE": "1",
         "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
@@ -142,8 +142,8 @@ def terminal(home: Path, *prefix: str, is_warm: bool = False) -> Iterator[Termin
             yield Terminal(shell, home / "logs")
         finally:
             os.killpg(shell.pid, signal.SIGKILL)
-            if (home / "facechain-testnet/testnet.json").exists():
-                TrialNetwork.open(home / "facechain-testnet").take_down()
+            if (home / "data/facechain-testnet/testnet.json").exists():
+                TrialNetwork.open(home / "data/facechain-testnet").take_down()
 
 
 def provide_detector(cache: Path) -> bool:
