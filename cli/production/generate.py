@@ -8,14 +8,21 @@ from ..common.generator_choice import GeneratorChoice, generator_choice_options
 from ..common.generator_options import batch_seed, seed_option, show
 from ..common.options import examples, json_option, path_option
 from ..common.progress import progress_bar
+from ..help_pages import USUAL, SectionedCommand
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--generator", "--count", "--out", "--seed", "--first"],
+        "Portraits": ["--variety", "--per-person", "--with"],
+        "Computing": ["--device", "--workers", "--micro-batch", "--checkpoint"],
+    },
     epilog=examples(
         "facechain generate --generator portraits --count 64 --out faces/",
         "facechain generate --generator portraits --count 40 --per-person 4 --with sex=female --out faces/",
         "facechain generate --generator stylegan2.onnx --count 1000 --seed 7 --out faces/",
-    )
+    ),
 )
 @click.option("--count", type=click.IntRange(1), required=True, help="Number of images.")
 @path_option("--out", required=True, help="Folder for the images.")

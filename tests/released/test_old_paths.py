@@ -128,12 +128,13 @@ def test_a_name_that_moved_is_imported_from_its_old_module() -> None:
 
 
 def test_the_manual_names_the_whole_python_api() -> None:
+    from facechain import gan
     from facechain.media import anonymization, marks
     from facechain.node import client
 
     page = (ROOT / "docs" / "python.md").read_text("utf-8")
     named = set(re.findall(r"^### `(\w+)`$", page, re.MULTILINE))
-    assert named == {*client.__all__, *marks.__all__, *anonymization.__all__}
+    assert named == {*client.__all__, *marks.__all__, *anonymization.__all__, *gan.__all__}
 
 
 def test_errors_of_the_client_are_caught_by_their_old_names() -> None:
