@@ -236,7 +236,7 @@ def test_readme(tmp_path: Path) -> None:
                 step.commands = step.commands.replace("facechain anonymize", "facechain anonymize --aligned")
             reader.follow(step)
     assert (tmp_path / "public/contact-sheet.html").exists()
-    assert not (tmp_path / "facechain-testnet").exists()
+    assert not (tmp_path / "data/facechain-testnet").exists()
 
 
 def test_a_line_that_was_not_printed_is_noticed() -> None:
