@@ -9,6 +9,7 @@ requested. `body_sync` handles the replies.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from heapq import nsmallest
 from itertools import tee
 from typing import Final
 
@@ -89,7 +90,29 @@ class BodyRequester:
             actions.append(self._ask(peer, download, download.assembly, now))
             if pending + 1 < limit:
                 candidates.append((stalls, pending + 1, peer, nodes))
+        self._drop_surplus()
         return actions
+
+    def _drop_surplus(self) -> None:
+        """Discard downloads that no peer is assigned to, if there are more downloads than the limits allow.
+
+        Peers leave them behind when they disconnect, time out or lack a body. Those with the fewest received
+        bytes go first, and are begun again when their turn comes. Empty blocks go last, because their entry
+        keeps a rejected one from being rebuilt at once.
+        """
+        most = self._limits.assemblies + len(self._peers) * self._limits.in_flight_per_peer
+        if len(self.downloads) <= most:
+            return
+        awaited = {block_hash for state in self._peers.values() for block_hash in state.in_flight}
+
+        def worth(assembly: BodyAssembly) -> tuple[bool, bool, int, int]:
+            header, is_awaited = assembly.sealed.header, assembly.sealed.hash in awaited
+            return header.body_root == EMPTY_BODY_ROOT, is_awaited, assembly.received_bytes, -header.height
+
+        assemblies = self.downloads.assemblies.items()
+        idle = [assembly for block_hash, assembly in assemblies if block_hash not in self.downloads.owners]
+        for assembly in nsmallest(len(assemblies) - most, idle, key=worth):
+            self.downloads.drop(assembly.sealed.hash)
 
     def _emit_block(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
         """Mark a download as complete, and return the action that passes its block to the chain."""

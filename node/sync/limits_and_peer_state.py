@@ -93,10 +93,10 @@ class SyncLimits:
     ready_bytes: int = 64 * 2**20
     """Limit on the total size of complete blocks waiting to be connected. Above it, downloading pauses."""
     assemblies: int = 512
-    """Maximum number of partly downloaded block bodies at one time.
+    """Maximum number of partly downloaded block bodies, in addition to `in_flight_per_peer` for each peer.
 
-    Beyond this, a newly announced block is not fetched at once. It is downloaded later, like any other
-    missing block.
+    From this number on, a newly announced block is not fetched at once. It is downloaded later, like any
+    other missing block.
     """
     minimum_chainwork: int = 0
     """The minimum total proof of work that a peer's chain needs for its blocks to be downloaded."""

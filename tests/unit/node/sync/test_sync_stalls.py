@@ -234,3 +234,31 @@ def test_bodies_that_are_under_way_are_passed_over_once_for_all_peers(
     monkeypatch.setattr(ChainPath, "window", watched)
     assert download.sync._bodies.schedule(0.0) == []
     assert len(looks) == len(blocks)
+
+
+def test_bodies_that_a_peer_lacks_do_not_pile_up(builder: ChainBuilder) -> None:
+    blocks = busy(builder, 8)
+    download = Download(builder, blocks, SyncLimits(assemblies=2, in_flight_per_peer=1), peers=1)
+    sync = download.sync
+    for _ in blocks:
+        _, request = download.owed.pop()
+        reply = wire.NotFound(missing=wire.Missing.BODY, hashes=(request.block_hash,))
+        download.take(sync.on_not_found(1, reply, 0.0))
+        assert len(sync._assemblies) <= 3
+    sync.on_connected(2, 0.0)
+    download.take(sync.on_headers(2, [block.sealed for block in blocks], now=0.0, now_ms=FAR_FUTURE_MS))
+    while download.answer(2):
+        pass
+    assert download.chain.tree.tip.hash == blocks[-1].hash
+
+
+def test_surplus_downloads_of_lost_peers_are_dropped_emptiest_first(builder: ChainBuilder) -> None:
+    blocks = busy(builder, 4, statements=3)
+    download = Download(builder, blocks, SyncLimits(assemblies=1, in_flight_per_peer=1), peers=4)
+    download.answer(4, count=1)
+    download.take([DropPeer(peer, "stalled", "") for peer in (4, 3, 2)])
+    assert set(download.sync._assemblies) == {blocks[0].hash, blocks[3].hash}
+    while download.answer(1):
+        pass
+    assert download.chain.tree.tip.hash == blocks[-1].hash
+    assert download.sync.counts.statements_fetched == 4 * 3
