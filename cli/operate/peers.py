@@ -62,13 +62,13 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
 
 
 @peers.command(epilog=examples("facechain peers add node.example.org:7440"))
-@click.argument("peer", metavar="HOST:PORT")
+@click.argument("peer", metavar="HOST[:PORT]")
 @api_option
 @data_dir_option
 @json_option
 def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Add a peer that the node stays connected to, also after a restart."""
-    _check_peer(peer, is_endpoint=True)
+    """Add a peer that the node stays connected to, also after a restart. The default port is 7440."""
+    peer = _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
     emit(
         answer,
@@ -78,7 +78,7 @@ def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 
 @peers.command(epilog=examples("facechain peers remove node.example.org:7440"))
-@click.argument("peer", metavar="HOST:PORT")
+@click.argument("peer", metavar="HOST[:PORT]")
 @api_option
 @data_dir_option
 @json_option
@@ -87,7 +87,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 
     A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
     """
-    _check_peer(peer, is_endpoint=True)
+    peer = _check_peer(peer, is_endpoint=True)
     answer = _call_api(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} was removed"])
 
@@ -182,13 +182,13 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     emit(answer, as_json=as_json, lines=columns(("KEY", "WHERE", "FIRST", "SECOND", "SEEN"), rows))
 
 
-def _check_peer(text: str, *, is_endpoint: bool) -> None:
-    """Refuse what the node would refuse, with the same exit code, but name the mistake."""
-    from ...node.settings.value_types import ENDPOINT, PATTERN
+def _check_peer(text: str, *, is_endpoint: bool) -> str:
+    """Return a peer in full. Refuse what the node would refuse, with the same exit code, but name the mistake."""
+    from ...node.settings.value_types import PATTERN, PEER
 
-    kind = ENDPOINT if is_endpoint else PATTERN
+    kind = PEER if is_endpoint else PATTERN
     try:
-        kind.read(text)
+        return str(kind.read(text))
     except ValueError:
         raise RefusedError(
             f"the peer must be {kind.expected}, not {text[:80]!r}", advice=kind.fault(text) or None

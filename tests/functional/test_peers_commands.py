@@ -12,6 +12,10 @@ import pytest
 
 from facechain.cli.testnet.create import create_testnet
 from facechain.cli.testnet.state_file import NetworkRecord
+from facechain.node.api.auth.admin_access import AdminAccess
+from support.api_thread import ApiThread
+from support.chain import make_genesis
+from support.commands import output
 from support.deadline import wait_until
 from support.node_processes import WarmNodeProcess, error_line, run_command
 
@@ -80,7 +84,7 @@ def test_a_peer_is_named_banned_pardoned_and_removed_on_a_running_node(network: 
 
 def test_commands_say_what_is_wrong(network: NetworkRecord, silent: str) -> None:
     with make_node(network, 1, listen="127.0.0.11:0") as node:
-        assert "HOST:PORT, not 'nonsense'; it has no port" in peers(node, "add", "nonsense", code=5)
+        assert "HOST:PORT, not 'host:'; it has no port" in peers(node, "add", "host:", code=5)
         assert "peer-not-found" in peers(node, "remove", "192.0.2.1:1", code=1)
         assert "ban-not-found" in peers(node, "unban", "192.0.2.1", code=1)
         assert "a number followed by s, m, h or d" in peers(node, "ban", "192.0.2.1", "--for", "soon", code=3)
@@ -96,3 +100,15 @@ def test_commands_say_what_is_wrong(network: NetworkRecord, silent: str) -> None
     done = run_command("peers", "list", "--api", silent, "--data-dir", str(node.data_dir))
     assert done.returncode == 4
     error_line(done)
+
+
+def test_a_host_without_a_port_gets_the_default_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("FACECHAIN_ADMIN_TOKEN", "a" * 64)
+    with ApiThread(make_genesis(), admin=AdminAccess(token="a" * 64)) as served:  # this node dials nobody
+        for verb in ("add", "remove"):
+            answer = output(
+                capsys, "peers", verb, "node.example", "--api", served.url, "--data-dir", str(tmp_path)
+            )
+            assert answer == {"peer": "node.example:7440", "named": verb == "add"}
