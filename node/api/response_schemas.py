@@ -352,6 +352,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             batch=maybe(named("Batch")),
             payload={"type": "object"},
         ),
+        "get_stale_withdrawals": record(withdrawals=some(record(author=HEX, record=maybe(NUMBER), erasure=FLAG))),
         "get_batches_by_root": record(ids=some(HEX)),
         "get_batch_images": record(
             batch=HEX,

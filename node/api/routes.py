@@ -117,6 +117,11 @@ ROUTES: Final[tuple[Route, ...]] = (
         errors=(404,),
     ),
     _get(
+        "/v1/statements/{id}/stale-withdrawals",
+        read.get_stale_withdrawals,
+        "Withdrawals and erasure requests for a batch or stage in recent stale blocks",
+    ),
+    _get(
         "/v1/statements/{id}",
         read.get_statement,
         "A statement, its receipt and confirmations; binary if the request accepts application/octet-stream",

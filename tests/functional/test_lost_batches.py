@@ -7,10 +7,12 @@ from dataclasses import replace
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.payloads import Cancel
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.keys.keystore import Keystore
-from support.chain import ADMIN
+from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.commands import output
 from support.pictures import make_picture
 from support.submitting import images, serve, submit
@@ -104,10 +106,43 @@ def test_a_withdrawn_batch_is_not_sent_again(folder, other_branch, data_dir, cap
     other_branch()
     for command in (["submit", "--resume"], ["submit", "--resume"], submit(folder)):
         assert run(list(command)) != 0
-        assert "undo your withdrawal" in " ".join(capsys.readouterr().err.split())
+        assert "undo a withdrawal" in " ".join(capsys.readouterr().err.split())
     assert output(capsys, "audit", FIRST, code=1)["result"] == "not-found"
     assert run(["outbox", "drop", group.name]) == 0
     assert resumed(capsys) == []
+
+
+def lose_chain(served):
+    """Reorganise to a longer branch, on which the submitter's first sequence number is taken."""
+    rival = ChainBuilder(served.genesis)
+    blocks = [rival.mine([rival.statement(SUBMITTER, Cancel(note="rival"))])]
+    blocks += [rival.mine() for _ in range(served.node.chain.tree.tip.height + 1)]
+    served.node.clock.now_ms = blocks[-1].header.time_ms
+    served._call(served.node.runner.add_blocks(blocks, lambda _: None))
+    assert served.node.chain.tree.tip.hash == blocks[-1].hash
+    served.seal()
+
+
+@pytest.mark.parametrize("key", [SUBMITTER, ADMIN], ids=["author", "administrator"])
+@pytest.mark.parametrize("command", ["erase", "retract --reason person"])
+def test_a_lost_batch_that_was_taken_back_from_elsewhere_is_not_sent(
+    folder, keeper, tmp_path, capsys, *, command, key
+):
+    Keystore(tmp_path / "desk/keys").add("desk", key, None)
+    output(capsys, *command.split(), FIRST, "--key", "desk", "--data-dir", str(tmp_path / "desk"))
+    lose_chain(keeper)
+    for again in (["submit", "--resume"], submit(folder)):
+        assert run(again) != 0
+        assert "undo a withdrawal" in " ".join(capsys.readouterr().err.split())
+    assert output(capsys, "audit", FIRST, code=1)["result"] == "not-found"
+
+
+def test_own_and_unentitled_erasures_do_not_hold_a_lost_batch_back(folder, keeper, capsys):
+    batch = bytes.fromhex(output(capsys, *submit(folder))["batches"][0])
+    output(capsys, "erase", FIRST, "--key", "sam")
+    keeper._call(keeper.node.put(PRODUCER, Erasure(batch=batch).payload()))
+    lose_chain(keeper)
+    assert resumed(capsys)[0]["objects"] == {"sent": 2}
 
 
 def test_a_file_that_was_erased_from_elsewhere_is_not_sent(folder, data_dir, tmp_path, capsys):

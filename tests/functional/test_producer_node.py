@@ -193,7 +193,7 @@ def test_lost_batch_with_a_withdrawal_is_not_sent_again(produce, monkeypatch, tm
     emptied = serve(monkeypatch, tmp_path / "other-objects")
     try:
         emptied.node.blocks_after_submit = 1
-        assert "undo your withdrawal" in produce("--batches", "2")[1]
+        assert "undo a withdrawal" in produce("--batches", "2")[1]
         assert set(registered(emptied)) == set(written()) - withdrawn != set()
     finally:
         emptied.__exit__(None, None, None)

@@ -117,6 +117,17 @@ async def get_statement_withdrawals(request: web.Request) -> web.Response:
     return await json_view(request, lambda snapshot: withdrawals_view(snapshot, target, record))
 
 
+async def get_stale_withdrawals(request: web.Request) -> web.Response:
+    """Handle `GET /v1/statements/{id}/stale-withdrawals`: list what stale blocks withdraw or erase of a target."""
+    target, context = path_hash(request, "id"), context_of(request)
+    index, tree = context.stale_withdrawals, context.node.chain.tree
+    found = await context.reader.view(lambda snapshot: index.of(target, tree, snapshot.chain))
+    rows = [
+        {"author": item.author.hex(), "record": item.record, "erasure": item.is_erasure} for item in found
+    ]
+    return web.json_response({"withdrawals": rows})
+
+
 async def get_roles(request: web.Request) -> web.Response:
     """Handle `GET /v1/roles`: list the current and former holders of each role."""
     height = optional_uint(request, "height")

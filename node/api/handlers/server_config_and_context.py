@@ -17,6 +17,7 @@ from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from ...image_store.combined_store import ImageFolders
 from ...image_store.comparison_thumbnails import References
 from ...image_store.on_demand import FetchBusy, OnDemandFetcher
+from ...index.stale_withdrawals import StaleWithdrawals
 from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
 from ...proofs.proof_file_builder import ProofFiles
@@ -161,6 +162,7 @@ class ApiContext:
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
+    stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)
     streams: set[Subscription] = field(default_factory=set)
     """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 

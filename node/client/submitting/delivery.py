@@ -32,7 +32,7 @@ from .batch_splitting_and_receipts import (
 )
 from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
-from .lost_batches import BatchWithdrawn, check_not_withdrawn
+from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
 from .pending_erasures import PendingErasures
 from .statement_signing import sign_now
 from .thumbnails_and_privacy_warnings import (
@@ -172,6 +172,7 @@ class BatchDelivery:
         self._registered_by = self.draft.author
         before = self._group.receipt()
         self._was_complete = bool(before and before["complete"])
+        self._earlier_ids = {slot: bytes.fromhex(name) for name, slot in statement_slots(self._group).items()}
         records = self._group.records()
         self.parts = split(self.draft, records, self._group.looks(), genesis.params)
         self._stage_items = tuple(
@@ -351,7 +352,7 @@ class BatchDelivery:
                 if await self._is_held(item, other):
                     item.reused = True
                     return None
-            await in_thread(check_not_withdrawn, self._group, item.slot)
+            await self._check_not_withdrawn(item, payload)
             if statement is None:
                 statement = await self._sign(item.slot, payload, header)
             try:
@@ -365,6 +366,22 @@ class BatchDelivery:
             f"{item.label} could not get a sequence number, because another program keeps signing with the same key",
             advice="wait for that program to finish, or use another key",
         )
+
+    async def _check_not_withdrawn(self, item: StatementProgress, payload: AnyPayload) -> None:
+        """Raise BatchWithdrawn if the statement was sent before, and sending it again could undo a withdrawal."""
+        from ....consensus.payloads import ImageBatch
+
+        if lost := item.id or self._earlier_ids.get(item.slot):
+            erased: set[int | None] = set()
+            if isinstance(payload, ImageBatch) and (hashes := await in_thread(self._erased)):
+                files = payload.records.file_hashes()
+                erased = {record for record, digest in enumerate(files) if digest in hashes}
+                if payload.records.root() in hashes:
+                    erased = {None, *range(len(files))}
+            await note_stale_withdrawals(
+                self._client, self._group, item.slot, lost, keys=self._keys, erased=erased
+            )
+        await in_thread(check_not_withdrawn, self._group, item.slot)
 
     async def _is_all_held(self) -> bool:
         """Ask the node about this batch's statements, update their status, and return whether it has them all."""

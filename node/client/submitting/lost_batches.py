@@ -3,21 +3,24 @@
 A receipt says only what was true once. A reorganisation can take a batch off the chain, and a node can lose
 its disk. A batch is therefore checked at every resumption, until it has been seen below a checkpoint.
 A withdrawal is lost together with its batch, so what the user has withdrawn is marked, and is not sent again.
+So is what the node's stale blocks show as withdrawn or erased from another data directory.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from ..base.responses import Fields
 from .file_upload import removed_files
 from .outbox import write_durably
 from .statement_signing import status_if_held
+from .withdrawal_targets import is_administrator
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
@@ -28,7 +31,7 @@ FINAL_FILE: Final = "final"
 
 
 class BatchWithdrawn(RefusedError):
-    """A batch is not sent, because the user has withdrawn some of it."""
+    """A batch is not sent, because some of it was withdrawn or erased."""
 
 
 def is_final(group: OutboxBatch) -> bool:
@@ -41,17 +44,48 @@ def note_withdrawal(outbox: Outbox, target: bytes) -> None:
     for group in outbox.groups():
         # A damaged batch cannot be sent either.
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
-            if not is_final(group) and (slot := _slots(group).get(target.hex())):
-                _mark(group, f"{slot if slot.startswith('part') else 'stages'}.withdrawn")
+            if not is_final(group) and (slot := statement_slots(group).get(target.hex())):
+                _mark_withdrawn(group, slot)
 
 
-def _slots(group: OutboxBatch) -> dict[str, str]:
+async def note_stale_withdrawals(
+    client: NodeApi,
+    group: OutboxBatch,
+    slot: str,
+    lost: bytes,
+    *,
+    keys: Sequence[bytes],
+    erased: Container[int | None],
+) -> None:
+    """Mark a batch if its statement `lost` was withdrawn or erased in blocks that have left the chain.
+
+    Anybody can request an erasure, so only those of the author's `keys` and of administrators count. They are
+    not repeated on the node's word alone. `erased` are the records whose erasure the outbox repeats anyway.
+    """
+    try:
+        answer = await client.get(f"/v1/statements/{lost.hex()}/stale-withdrawals")
+    except NotFoundError:  # a node up to release 0.5.0
+        return
+    found = Fields.of("stale withdrawals", answer).objects("withdrawals")
+    erasers = {item.hash("author") for item in found if item.optional_number("record") not in erased}
+    if not all(item.flag("erasure") for item in found) or any(
+        [key in keys or await is_administrator(client, key) for key in erasers]
+    ):
+        await in_thread(_mark_withdrawn, group, slot)
+
+
+def _mark_withdrawn(group: OutboxBatch, slot: str) -> None:
+    _mark(group, f"{slot if slot.startswith('part') else 'stages'}.withdrawn")
+
+
+def statement_slots(group: OutboxBatch) -> dict[str, str]:
     """Return the slot of each of a batch's statements, by its id in hex."""
     receipt = group.receipt() or {}
     slots = {
         item["id"]: f"{kind}-{number:04d}"
         for kind in ("stage", "part")
         for number, item in enumerate(receipt.get(f"{kind}s", ()))
+        if item["id"]
     }
     if not receipt.get("complete"):
         for path in group.path.glob("*.statement"):
@@ -64,7 +98,7 @@ def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
     """Raise BatchWithdrawn if sending the statement of `slot` could bring back something that was withdrawn."""
     if any((group.path / f"{name}.withdrawn").exists() for name in (slot, "stages")):
         raise BatchWithdrawn(
-            f"the batch from {group.draft().source} is not sent again, because that could undo your withdrawal",
+            f"the batch from {group.draft().source} is not sent again, because that could undo a withdrawal or an erasure",
             advice=f"run `facechain outbox drop {group.path.name}`, and submit only the images that should stay",
         )
 
@@ -93,7 +127,7 @@ async def lost_batches(
             if height is None and not any(group.path.glob("*.withdrawn")):
                 source = group.draft().source
                 warn(
-                    f"the batch from {source} has left the chain and is sent again; repeat any withdrawal that was made from another data directory"
+                    f"the batch from {source} has left the chain; if it is sent again, repeat any withdrawal or erasure that was made from another data directory"
                 )
             if height is None or await _lacks_files(client, group, receipt):
                 lost.append(group)
