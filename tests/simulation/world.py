@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import Final, TextIO
 
 from facechain.consensus.base.signing import LedgerKey
@@ -18,7 +18,7 @@ from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
-from facechain.consensus.upgrade import FIRST_VERSION, SECOND_VERSION, UpgradeNeeded
+from facechain.consensus.upgrade import FIRST_VERSION, SECOND_VERSION, THIRD_VERSION, UpgradeNeeded
 from facechain.node.mempool import MempoolLimits
 from facechain.node.wire.handshake import PROTOCOL_VERSIONS
 from support.chain import keys, make_genesis, seed
@@ -50,6 +50,7 @@ LASTING_MINERS: Final = 3
 HOSTILE_SEEDS: Final = tuple(seed(f"hostile author {number}") for number in range(len(HOSTILE_KEYS)))
 
 
+@cache
 def genesis(version: int, *more: LedgerKey, **params: int) -> Genesis:
     """Return the genesis of a network that begins with a protocol version; `more` are administrators, too."""
     return make_genesis(
@@ -62,12 +63,6 @@ def genesis(version: int, *more: LedgerKey, **params: int) -> Genesis:
         **params,
     )
 
-
-FIRST: Final = genesis(FIRST_VERSION)
-SECOND: Final = genesis(SECOND_VERSION)
-ROBBED: Final = genesis(SECOND_VERSION, STOLEN)
-AMONG_FRIENDS: Final = genesis(SECOND_VERSION, producer_share=2, producer_window=5)
-"""Nobody attacks, so administrators may revoke every producer: the chain has to keep one."""
 
 THIEF_SHARE: Final = 0.4
 CHECK_SECONDS: Final = 20.0
@@ -109,22 +104,32 @@ class Shape:
     begins_with: int = FIRST_VERSION
     """Protocol version of the first block."""
     thief: bool = False
-    """Whether an administrator's key is stolen, in a network that begins with version 2."""
+    """Whether an administrator's key is stolen, in a network that begins with version 2 or 3."""
+
+    @property
+    def is_robbed(self) -> bool:
+        return self.thief and self.begins_with != FIRST_VERSION
+
+    @property
+    def is_among_friends(self) -> bool:
+        """Whether nobody attacks, so administrators may revoke every producer: the chain has to keep one."""
+        return not (self.thief or self.hostile) and self.begins_with != FIRST_VERSION
 
     @property
     def genesis(self) -> Genesis:
         """The network's."""
-        if self.begins_with == FIRST_VERSION:
-            return FIRST
-        if self.thief:
-            return ROBBED
-        return SECOND if self.hostile else AMONG_FRIENDS
+        if self.is_robbed:
+            return genesis(self.begins_with, STOLEN)
+        if self.is_among_friends:
+            return genesis(self.begins_with, producer_share=2, producer_window=5)
+        return genesis(self.begins_with)
 
     @classmethod
     def draw(cls, events: Scheduler) -> Shape:
         """Draw one."""
         draw, versions = events.random, events.aside("versions")
         honest = draw.randint(4, 8)
+        later_version = events.aside("genesis").choice((SECOND_VERSION, THIRD_VERSION))
         return cls(
             honest=honest,
             hostile=draw.choice((0, 1, 2, 3)),
@@ -139,7 +144,7 @@ class Shape:
             old_wire=draw.choice((0, 0, 1, 2)),
             schedules_versions=versions.random() < 0.5,
             outdated=versions.choice((0, 1, 2, 3, honest)),
-            begins_with=versions.choice((FIRST_VERSION, SECOND_VERSION)),
+            begins_with=versions.choice((FIRST_VERSION, later_version)),
             thief=versions.random() < THIEF_SHARE,
             reinstates=True,
         )
@@ -170,11 +175,11 @@ class World:
         self.offences: Counter[str] = Counter()
         self.bans: Counter[str] = Counter()
         self.weather = Faults(self)
-        self.thief = Thief(self, STOLEN) if self.genesis is ROBBED else None
+        self.thief = Thief(self, STOLEN) if self.shape.is_robbed else None
         self.submitters = [Submitter(key, number % len(self.nodes)) for number, key in enumerate(AUTHORS)]
         self.submitters.append(Submitter(FLEETING_AUTHOR, 0, is_lasting=False))
         subjects = [(Role.SUBMITTER, FLEETING_AUTHOR)]
-        lasting = 0 if self.genesis is AMONG_FRIENDS else LASTING_MINERS
+        lasting = 0 if self.shape.is_among_friends else LASTING_MINERS
         subjects += [(Role.PRODUCER, key) for key in HONEST_KEYS[lasting : len(self.nodes)]]
         subjects += [(Role.PRODUCER, item.mining_key) for item in self.hostile]
         self.administrators = Administrators(self, (ADMINISTRATORS[0], ADMINISTRATORS[1]), subjects)
@@ -310,7 +315,8 @@ class World:
         self.repeat(self.shape.submit_seconds, self.submit_somewhere)
         if self.shape.administered_seconds:
             self.repeat(self.shape.administered_seconds, self.administrators.act)
-            if self.shape.reinstates and self.shape.schedules_versions:
+            may_have_v3 = self.shape.schedules_versions or self.shape.begins_with == THIRD_VERSION
+            if self.shape.reinstates and may_have_v3:
                 self.repeat(self.shape.administered_seconds, self.administrators.withdraw_or_reinstate)
         if self.thief is not None:
             self.repeat(RUNS_SECONDS, self.thief.act)
