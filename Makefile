@@ -91,7 +91,7 @@ docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the 
 reference: $(VENV)/.dev ## write the manual's pages on commands, settings, routes and the Python API from the code
 	@$(BIN)/python docs/site/reference.py
 
-images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=… some of faces, anonymized, answer
+images: $(VENV)/.dev ## make the README's images again (needs Chromium); ONLY=… some of faces, explorer, anonymized, answer
 	@$(BIN)/python docs/site/readme_images.py $(ONLY)
 
 test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymising with the lowest versions that pyproject.toml allows
@@ -126,11 +126,12 @@ constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGE
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml
 
 bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=NAME runs tests/bench/bench_NAME.py alone
-	@$(BENCHES) | while read -r name arguments; do \
+	@$(BENCHES) | { failed=''; while read -r name arguments; do \
 	  echo "== $$name $$arguments" >&2; \
 	  if [ "$$name" = mark ]; then $(install_watermark_peer); fi; \
-	  PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null; \
-	done
+	  PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null || failed="$$failed $$name"; \
+	done; \
+	if [ -n "$$failed" ]; then echo "make bench: failed:$$failed" >&2; exit 1; fi; }
 
 check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and check what is left
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_store.py --kills $(KILLS) --seed $(SEED)

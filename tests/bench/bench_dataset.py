@@ -20,9 +20,8 @@ from pathlib import Path
 
 from rounds import medians
 
-from facechain.cli.testnet.control_nodes import TrialNetwork
 from facechain.cli.testnet.process import clean_environment, facechain_command
-from support.trial import Trial
+from support.trial import trial_network
 
 FLOORS = (sys.executable, str(Path(__file__).with_name("dataset_floors.py")))
 
@@ -92,13 +91,9 @@ def measure(images, place, given):
         where = ("--out", str(batch), "--data-dir", str(place / "producer"), "--no-submit")
         found["produce"], _ = timed(facechain_command("produce", *people, *where))
         shutil.rmtree(place / "producer")
-    network = TrialNetwork.found(place / "network", count=2, mines=True)
-    with network.record.data_dir(network.nodes[1].name).config_file.open("a") as settings:
-        settings.write(f"fetched_images_mib = {images}\n")  # by default, 50,000 portraits do not fit
-    try:
-        network.start_all()
-        network.wait_connected()
-        trial, (miner, second) = Trial(network), network.nodes
+    with trial_network(place / "network", 2) as trial:
+        network = trial.network
+        miner, second = network.nodes
         group = trial.run("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1")["group"]
         trial.wait_for_images(images)
         network.kill(miner.name)  # mining would take a share of the cores
@@ -107,8 +102,6 @@ def measure(images, place, given):
             [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
         )
         return found | ({} if given.no_audit else measure_audit(place / "faces", images, options))
-    finally:
-        network.stop()
 
 
 def main():

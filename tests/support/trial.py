@@ -22,13 +22,14 @@ from facechain.node.client.base.low_level_client import NodeApi
 
 COMMAND_SECONDS_MAX = 3_600.0
 POLL_SECONDS = 0.05
+STALL_SECONDS_MAX = 300.0
 
 
 class Trial:
     """Some nodes, of which the first one mines."""
 
     def __init__(self, network: TrialNetwork) -> None:
-        self._network = network
+        self.network = network
         self._urls = [str(node.url) for node in network.nodes]
         self._wallet = str(network.record.wallet.root)
 
@@ -63,7 +64,12 @@ class Trial:
     def wait_for_images(self, count: int) -> None:
         """Return once every node has so many image files, so that fetching them slows nothing that follows."""
         for url in self._urls:
-            while _images_on(url) < count:
+            before, changed = 0, time.monotonic()
+            while (held := _images_on(url)) < count:
+                if held > before:
+                    before, changed = held, time.monotonic()
+                elif time.monotonic() - changed > STALL_SECONDS_MAX:
+                    raise RuntimeError(f"{url} has stopped fetching at {held} of {count} images")
                 time.sleep(POLL_SECONDS)
 
 
@@ -99,6 +105,9 @@ async def _sealed(client: NodeApi, statement: bytes) -> None:
 def trial_network(folder: Path, nodes: int) -> Iterator[Trial]:
     """Run a network of so many nodes in a folder that is not there yet."""
     network = TrialNetwork.found(folder, count=nodes, mines=True)
+    for node in network.nodes:  # the default quota is smaller than the benchmarks' images
+        with network.record.data_dir(node.name).config_file.open("a") as settings:
+            settings.write(f"fetched_images_mib = {2**20}\n")
     try:
         network.start_all()
         network.wait_connected()
