@@ -7,15 +7,16 @@ reads the generator's file as data, and runs it only if it has the known hash. A
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import cache
-from itertools import count
+from itertools import count, islice
 from pathlib import Path
 from threading import Lock
 from typing import Final, TypeVar
 
 import numpy as np
+from numpy.typing import NDArray
 
 from ..consensus.base.hashing import sha256
 from .anonymization.onnx_network import OnnxNetwork
@@ -29,6 +30,8 @@ ResultT = TypeVar("ResultT")
 
 AHEAD_PER_CORE: Final = 8
 """How many images each core may generate before the caller takes them."""
+IMAGES_PER_CALL: Final = 2
+"""Two images in one call of the network save 5% of its time. More save little, and cost memory on every core."""
 UNOPTIMIZED_IMAGES: Final = 8
 """Optimising the network costs about as much as it saves on this many images, so a single audit goes without."""
 _GENERATOR_FILE: Final = Path(__file__).parents[1] / "gan/assets/portraits/generator.onnx"
@@ -55,11 +58,22 @@ def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
 
 def render_portrait(recipe: PortraitRecipe, index: int) -> Pixels:
     """Generate the portrait with this generator index, on the calling thread."""
+    return render_portrait_group(recipe, [index])[0]
+
+
+def render_portrait_group(recipe: PortraitRecipe, indices: Sequence[int]) -> list[Pixels]:
+    """Generate a few portraits on the calling thread, which is faster than one by one."""
     with _LOADING:
-        network = load_portraits() if next(_RENDERED) < UNOPTIMIZED_IMAGES else load_portraits(optimize=True)
-    codes, _ = portrait_codes(recipe.seed, [index], recipe.options)
-    (image,) = network(**{network.inputs[0].name: codes})
-    levels = np.rint((image + np.float32(1)) * _HALF_RANGE).clip(0, 255).astype(np.uint8)
+        is_early = max(islice(_RENDERED, len(indices))) < UNOPTIMIZED_IMAGES
+        network = load_portraits() if is_early else load_portraits(optimize=True)
+    codes, _ = portrait_codes(recipe.seed, indices, recipe.options)
+    name, starts = network.inputs[0].name, range(0, len(codes), IMAGES_PER_CALL)
+    calls = [network(**{name: codes[start : start + IMAGES_PER_CALL]}) for start in starts]
+    return [_to_pixels(planes) for images in calls for planes in images]
+
+
+def _to_pixels(planes: NDArray[np.float32]) -> Pixels:
+    levels = np.rint((planes + np.float32(1)) * _HALF_RANGE).clip(0, 255).astype(np.uint8)
     return Pixels.from_array(np.stack(list(levels), axis=-1))
 
 

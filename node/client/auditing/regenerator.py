@@ -15,10 +15,11 @@ import asyncio
 import secrets
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
+from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
 from ....consensus.base.errors import DecodeError
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.extract_provenance import Provenance
     from ....consensus.audit.judgement import JudgedClaim, Judgement
     from ....consensus.image_records import Record
+    from ....media.pixels.pixel_hashing import Pixels
     from ..base.low_level_client import NodeApi
     from .audit import Audit
     from .bulk_audit import Audited
@@ -54,10 +56,16 @@ SAMPLE_IMAGES: Final = 32
 """The size of the random sample of a batch. It exposes a batch with a tenth of false images 96 times in 100."""
 AHEAD_PER_CORE: Final = 32
 """How many images may wait for each core, so that the cores stay busy while evidence is fetched."""
+GROUP_IMAGES: Final = 16
+"""The most portraits that a thread takes at once. The generator empties the processor's caches, so the work around
+it costs about twice as much if the two take turns for each image."""
 NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regenerate checks all")
 
 Compare: TypeAlias = "Callable[[Record, AuditedImage | None], Reproduction]"
 """A blocking function that generates one image of a batch, and compares it with its record's pixel hash."""
+
+OpenedPart: TypeAlias = "PortraitRecipe | Compare | Reproduction"
+"""How to generate the images of a batch's part, or else their result, which says why they are not generated."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +87,8 @@ class Regenerator:
         self._client = client
         self._policy = policy
         self._pool = ThreadPoolExecutor(usable_cores(), thread_name_prefix="regenerate")
-        self._parts: dict[bytes, Compare | Reproduction] = {}
+        self._parts: dict[bytes, OpenedPart] = {}
+        self._group: _PortraitGroup | None = None
         self._opening = asyncio.Lock()
         self._downloading = asyncio.Lock()
         self._seen: Counter[bytes] = Counter()
@@ -149,7 +158,7 @@ class Regenerator:
 
     async def check_record(
         self,
-        part: Compare | Reproduction,
+        part: OpenedPart,
         record: Record,
         image: AuditedImage | None,
         *,
@@ -166,7 +175,7 @@ class Regenerator:
             if not (is_drawn or self._policy.regenerate):
                 return NOT_SAMPLED
             try:
-                found = await self._compute(partial(part, record, image))
+                found = await self._compare(part, record, image)
                 if not found.regenerated or has_pixels or await self._file_has_pixels(record):
                     return found
             except (ClientError, ExplainedError) as error:
@@ -174,6 +183,15 @@ class Regenerator:
         return Reproduction(
             regenerated=False, text="the file does not have the pixels that its record states"
         )
+
+    async def _compare(
+        self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None
+    ) -> Reproduction:
+        if not isinstance(part, PortraitRecipe):
+            return await self._compute(partial(part, record, image))
+        if self._group is None or (place := self._group.join(part, record, image)) is None:
+            self._group, place = _PortraitGroup(self._pool, part, record, image), 0
+        return (await asyncio.shield(self._group.results))[place]
 
     async def _file_has_pixels(self, record: Record) -> bool:
         async with self._downloading:  # files can be large, so one is held at a time
@@ -188,7 +206,7 @@ class Regenerator:
                 )
             return await self._compute(partial(_pixel_hash_of, data)) == record.pixel_hash
 
-    async def open_part(self, provenance: Provenance, seed: bytes | None = None) -> Compare | Reproduction:
+    async def open_part(self, provenance: Provenance, seed: bytes | None = None) -> OpenedPart:
         """Return how to generate the images of a batch's part, or else their result, which says why not.
 
         `seed` is the public seed, if the caller has it already.
@@ -212,7 +230,7 @@ class Regenerator:
                     self._parts[provenance.batch] = self._cannot(error)
             return self._parts[provenance.batch]
 
-    def _open(self, provenance: Provenance, seed: bytes | None) -> Compare:
+    def _open(self, provenance: Provenance, seed: bytes | None) -> OpenedPart:
         if self._policy.open_generator is not None and not names_portraits(provenance):
             return self._policy.open_generator(provenance, checked_seed(provenance, seed))
         recipe = portrait_recipe(provenance, seed)
@@ -222,7 +240,7 @@ class Regenerator:
             load_portraits()
         except CannotRegenerate as error:
             raise RefusedError(error.message, advice=error.hint) from error
-        return partial(_compare_portrait, recipe)
+        return recipe
 
     async def _published_seed(self, provenance: Provenance) -> bytes | None:
         if self._client is None or not provenance.header.public:
@@ -298,11 +316,40 @@ async def map_ahead(
         await items.aclose()
 
 
-def _compare_portrait(recipe: PortraitRecipe, record: Record, image: AuditedImage | None) -> Reproduction:
-    from ....media.pixels.pixel_hashing import pixel_hash
-    from ....media.regeneration import render_portrait
+class _PortraitGroup:
+    """Portraits that one thread generates together. Others can join while the group waits for a free thread."""
 
-    made = render_portrait(recipe, record.generator_index)
+    def __init__(
+        self, pool: Executor, recipe: PortraitRecipe, record: Record, image: AuditedImage | None
+    ) -> None:
+        self._recipe = recipe
+        self._members = [(record, image)]
+        self._lock = Lock()
+        self._has_started = False
+        self.results = asyncio.get_running_loop().run_in_executor(pool, self._compare)
+
+    def join(self, recipe: PortraitRecipe, record: Record, image: AuditedImage | None) -> int | None:
+        """Add an image and return its place in `results`, or return None if it needs another group."""
+        with self._lock:
+            if self._has_started or len(self._members) == GROUP_IMAGES or recipe != self._recipe:
+                return None
+            self._members.append((record, image))
+            return len(self._members) - 1
+
+    def _compare(self) -> list[Reproduction]:
+        from ....media.regeneration import render_portrait_group
+
+        with self._lock:
+            self._has_started = True
+        made = render_portrait_group(self._recipe, [record.generator_index for record, _ in self._members])
+        return [
+            _compare_portrait(pixels, *member) for pixels, member in zip(made, self._members, strict=True)
+        ]
+
+
+def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) -> Reproduction:
+    from ....media.pixels.pixel_hashing import pixel_hash
+
     if pixel_hash(made) == record.pixel_hash:
         return Reproduction(regenerated=True, text=PROVEN, is_proven=True, difference_levels=0)
     given, levels = registered_pixels(image, record.pixel_hash), None
