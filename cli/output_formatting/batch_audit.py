@@ -7,6 +7,7 @@ from typing import Any
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.model_terms import registered_terms
+from ...media.dataset.table import METADATA_FILE
 from ...media.files.image_finder import SHOWN_MAX, join_names
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.batch_result import BatchAudit, ImageProblem
@@ -35,7 +36,12 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "problems": {problem.value: list(names) for problem, names in found.problems.items()},
         "labels": None
         if labels is None
-        else {"checked": labels.checked, "not_checked": labels.not_checked, "problems": labels.problems},
+        else {
+            "checked": labels.checked,
+            "not_checked": labels.not_checked,
+            "problems": labels.problems,
+            "missing": labels.is_missing,
+        },
         "left_out": {"charts": found.charts, "hidden": found.hidden},
         "misnamed": found.is_misnamed,
         "withdrawals_proven": found.withdrawals_proven,
@@ -73,6 +79,8 @@ def _headline(found: BatchAudit) -> str:
         faults.append("the labels are not the registered ones")
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
     faults += (f"{_images(count)} {'is' if count == 1 else 'are'} {kind}" for kind, count in counts.items())
+    if found.labels is not None and found.labels.is_missing:
+        faults.append(f"the table of labels, {METADATA_FILE}, is missing")
     if is_unvouched:
         faults.append("you have no trust anchor for this chain")
     if faults or found.result is not Result.VERIFIED:
@@ -120,7 +128,9 @@ def _count_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
     present = "" if found.folder is None else f"{found.present:,} present, "
     excused = f"; {found.excused:,} withdrawn or erased, and absent" if found.excused else ""
     yield "images", f"{found.registered:,} registered, {present}{found.reproduced:,} reproduced{excused}"
-    if found.labels is not None:
+    if found.labels is not None and found.labels.is_missing:
+        yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
+    elif found.labels is not None:
         columns = {"checked": found.labels.checked, "not checked": found.labels.not_checked}
         said = "; ".join(f"{state}: {join_names(names)}" for state, names in columns.items() if names)
         yield "labels", printable_name(said) or "not checked"

@@ -215,6 +215,25 @@ def test_folder_audit_names_each_bad_image(node, capsys):
     assert "no photograph" not in text
 
 
+def test_deleted_table_is_missing_if_labels_are_registered(node, capsys):
+    register(node, BATCH)
+    (BATCH / "metadata.jsonl").unlink()
+    assert "metadata.jsonl, is missing" in said(capsys, "audit", BATCH, code=1)
+
+
+def test_batch_with_only_clusters_needs_no_table(node, capsys):
+    register(node, BATCH, options={})
+    (BATCH / "metadata.jsonl").unlink()
+    assert "labels not checked" in said(capsys, "audit", BATCH)
+
+
+def test_only_the_photograph_fails_among_portraits_generated_together(node, capsys, monkeypatch):
+    monkeypatch.setattr("facechain.node.client.auditing.regenerator.usable_cores", lambda: 1)
+    register(node, BATCH, 20, instead={11: photograph()})
+    found = lines(capsys, "audit", BATCH, "--regenerate", code=2)
+    assert [row["regenerated"] for row in found] == [index != 11 for index in range(20)]
+
+
 def test_withdrawn_and_erased_images_may_be_absent(keeper, capsys):
     batch = register(keeper, BATCH)
     put(keeper, Retract(target=batch.parts[0], record=0, reason="bad"))

@@ -142,6 +142,11 @@ def _changed_proofs(node, client, root):
             return verify_batch_proof(batch.folder, proof, network=network, regenerate=False).exit_code == 0
         return False
 
+    def keep_only(count):
+        table = batch.folder / "metadata.jsonl"
+        table.write_text("".join(table.read_text().splitlines(keepends=True)[:count]))
+        batch.files[count].unlink()
+
     batch = register(node, root / "batch", 4, parts=2)
     checkpoint(node)
     first, second = BatchEvidence.decode(
@@ -151,8 +156,7 @@ def _changed_proofs(node, client, root):
     yield "a proof with swapped parts", passes(second, first)
     yield "a proof with another seed", passes(first, replace(second, seed=bytes(32)))
     yield "a proof without its seed", passes(first, replace(second, seed=None))
-    (batch.folder / "metadata.jsonl").unlink()
-    batch.files[3].unlink()
+    keep_only(3)
     yield "a proof without a record", passes(first, replace(second, records=Records.of(batch.records[2:3])))
-    batch.files[2].unlink()
+    keep_only(2)
     yield "a proof without a part", passes(first)

@@ -36,6 +36,8 @@ class LabelCheck:
     """What differs in each changed row, by the image's name without its suffix."""
     problems: tuple[str, ...] = ()
     """Sentences about all that is wrong with the table, the changed rows included."""
+    is_missing: bool = False
+    """Whether the folder lacks its table, although the batch has registered labels."""
 
 
 class ChainLabels:
@@ -54,6 +56,8 @@ class ChainLabels:
         self.digest = details.get(DIGEST_DETAIL)
         self.committed = committed_columns(details)
         """The columns that only the author has, and that `digest` covers."""
+        self.needs_table = bool(self._portraits) or self.digest is not None
+        """Whether the batch has more labels than clusters. Other folders may date from before there were tables."""
 
     def of(self, image: BatchMember) -> dict[str, object]:
         """Return those labels of an image that follow from the chain."""
@@ -66,9 +70,9 @@ class ChainLabels:
 
 
 def check_labels(folder: Path, batch: RegisteredBatch) -> LabelCheck:
-    """Compare a folder's `metadata.jsonl` with the chain. A table or column that is absent states nothing false."""
+    """Compare a folder's `metadata.jsonl` with the chain. A column that is absent states nothing false."""
     if not (folder / METADATA_FILE).exists():
-        return LabelCheck()
+        return LabelCheck(is_missing=ChainLabels(batch).needs_table)
     try:
         columns = tuple({name: None for row in read_metadata(folder) for name in row if name != FILE_NAME})
     except FileRejected as error:

@@ -74,7 +74,7 @@ class BatchAudit:
     problems: Mapping[ImageProblem, tuple[str, ...]]
     """For each problem that was found, the images' paths in the folder, or their pixel hashes."""
     labels: LabelCheck | None
-    """The columns of the folder's table that were `checked` and `not_checked`, and its `problems`."""
+    """The columns of the folder's table that were `checked` and `not_checked`, its `problems`, and whether it `is_missing`."""
     hidden: tuple[str, ...]
     """The folder's hidden files and folders that were left out. Those in `images/` were searched for images."""
     charts: tuple[str, ...]
@@ -95,6 +95,8 @@ class BatchAudit:
         found = {self.batch.result, *(problem.result for problem in self.problems)}
         if self.labels is not None and self.labels.problems:
             found.add(Result.ALTERED)
+        if self.labels is not None and self.labels.is_missing:
+            found.add(Result.NOT_FOUND)
         return next((item.result for item in ImageProblem if item.result in found), self.batch.result)
 
     @property
