@@ -57,8 +57,13 @@ class ProcessId:
         return []
 
     def runs(self, argument: str) -> bool:
-        """Return whether this process is running and has `argument` on its command line."""
-        return argument in self.arguments()
+        """Return whether this process is running and has `argument` on its command line.
+
+        Absolute paths count as equal if they lead to the same place, such as through `..` or a link.
+        """
+        given = self.arguments()
+        places = (os.path.realpath(word) for word in given if Path(word).is_absolute())
+        return argument in given or (Path(argument).is_absolute() and os.path.realpath(argument) in places)
 
     def has_open(self, descriptor: int) -> bool:
         """Return whether the process has the same file open that this one has open as `descriptor`."""

@@ -85,6 +85,13 @@ def test_a_process_that_inherited_the_number_is_not_signalled(start: Start) -> N
     assert process.wait(SECONDS) == -signal.SIGTERM
 
 
+def test_process_is_recognised_by_another_spelling_of_its_path(start: Start, tmp_path: Path) -> None:
+    known = identity(start())
+    (tmp_path / "link").symlink_to(sys.executable)
+    assert known.runs(f"{tmp_path}/../{tmp_path.name}/link")
+    assert not known.runs(str(tmp_path))
+
+
 def test_sigkill_takes_what_the_process_started(start: Start, tmp_path: Path) -> None:
     target = tmp_path / "grandchild"
     process = start(
