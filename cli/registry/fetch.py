@@ -60,7 +60,8 @@ def fetch(
     if fetched.missing:
         say("To get the missing images, run this command again later, or with another node.")
     elif fetched.is_complete and not as_json:
-        command = ["facechain", "audit", str(out), "--api", without_credentials(api)]
+        prove = ["--regenerate"] if fetched.names_portraits else []
+        command = ["facechain", "audit", str(out), *prove, "--api", without_credentials(api)]
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         say(f"Fetching does not prove that the images are synthetic. Next: {shlex.join(command + trust)}")
     return fetched.exit_code

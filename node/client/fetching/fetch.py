@@ -13,6 +13,7 @@ from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.table import IMAGES
 from ....media.errors import FileRejected
 from ....media.files.image_finder import join_names
+from ....media.portraits.recipe import names_portraits
 from ..auditing.audit import audit_hash
 from ..auditing.batch_member_audit import is_shown_gone, own_claim
 from ..auditing.registered_batch import read_registered_batch
@@ -77,6 +78,7 @@ async def fetch_batch(
         author=registration.author,
         author_name=batch.provenance.author_name,
         model=None if model is None else model.stage.name,
+        names_portraits=names_portraits(batch.provenance),
         terms=registration.terms,
         registration=batch.result,
         registered=len(batch),

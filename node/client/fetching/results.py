@@ -21,6 +21,8 @@ class FetchedBatch:
     author: bytes
     author_name: str | None
     model: str | None
+    names_portraits: bool
+    """Whether the registered model is the built-in `portraits`, whose images an audit can prove."""
     terms: str | None
     registration: Result
     """Whether the batch's registration is `verified`, `withdrawn` or `disputed`."""
