@@ -1,23 +1,24 @@
 """Makes the README's images with facechain itself. `make images` runs it.
 
-    python docs/site/readme_images.py [faces] [anonymized] [answer]
+    python docs/site/readme_images.py [faces] [explorer] [anonymized] [answer]
 
-Without arguments, it makes all three. Every face in them is generated, and nothing is downloaded.
-`answer` needs Chromium and the extra `c2pa`.
+Without arguments, it makes all four. Every face in them is generated, and nothing is downloaded.
+`explorer` and `answer` need Chromium, and `answer` the extra `c2pa`.
 """
 
 import json
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
 import numpy as np
 from PIL import Image
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Page, sync_playwright
 
 from facechain.media.anonymization import ALIGNED, anonymize_image
 
@@ -36,6 +37,29 @@ def facechain(*words: str | Path) -> bytes:
     ).stdout
 
 
+@contextmanager
+def running_node(folder: Path) -> Iterator[tuple[str, str]]:
+    """Run a test network of one node. Yield its URL, and the option that names its keys."""
+    started = json.loads(
+        facechain("testnet", "up", "--nodes=1", "--mine", "--keep", "--json", "--dir", folder)
+    )
+    try:
+        yield started["nodes"][0]["api"], f"--data-dir={started['wallet']}"
+    finally:
+        facechain("testnet", "down", "--dir", folder)
+
+
+@contextmanager
+def open_page(url: str, *, width: int) -> Iterator[Page]:
+    """Open a page in Chromium."""
+    with sync_playwright() as playwright:
+        path = next(filter(None, map(shutil.which, BROWSERS)), None)
+        with playwright.chromium.launch(executable_path=path, args=["--no-sandbox"]) as browser:
+            page = browser.new_page(viewport={"width": width, "height": 1400})
+            page.goto(url)
+            yield page
+
+
 def grid(images: Sequence[Image.Image], *, columns: int, side: int, gap: int = 4) -> Image.Image:
     """Arrange images in rows on white, each scaled to `side` pixels."""
     step = side + gap
@@ -49,6 +73,22 @@ def grid(images: Sequence[Image.Image], *, columns: int, side: int, gap: int = 4
 def generated(faces: Sequence[Image.Image], _work: Path) -> Image.Image:
     """Return the first faces of the generator `portraits`, in their order and at their own size."""
     return grid(faces, columns=8, side=faces[0].width)
+
+
+def explorer(_faces: Sequence[Image.Image], work: Path) -> Image.Image:
+    """Register the README's batch, and return its page in the explorer, down to the first row of faces."""
+    with running_node(work / "explorer") as (url, wallet):
+        people = ("--generator=portraits", f"--count={FACES}", f"--seed={SEED}", f"--out={work / 'batch'}")
+        printed = facechain(
+            "produce", *people, "--key=producer", f"--api={url}", wallet, "--wait=2", "--json"
+        )
+        (batch,) = json.loads(printed)["receipt"]["batches"]
+        with open_page(f"{url}/statement/{batch}", width=1200) as page:
+            page.wait_for_function("() => [...document.images].every(image => image.complete)")
+            tile = page.locator("section[aria-labelledby=images] li").first.bounding_box()
+            clip = {"x": 0, "y": 0, "width": 1200, "height": tile["y"] + tile["height"] + 6}
+            page.screenshot(path=work / "explorer.png", clip=clip)
+    return Image.open(work / "explorer.png").convert("RGB")
 
 
 def anonymized(faces: Sequence[Image.Image], work: Path) -> Image.Image:
@@ -67,11 +107,7 @@ def answer(faces: Sequence[Image.Image], work: Path) -> Image.Image:
         work / name for name in ("faces.png", "marked", "copy.jpg", "network")
     )
     grid(faces[7:23], columns=4, side=128, gap=0).save(original)
-    started = json.loads(
-        facechain("testnet", "up", "--nodes=1", "--mine", "--keep", "--json", "--dir", network)
-    )
-    try:
-        url, wallet = started["nodes"][0]["api"], f"--data-dir={started['wallet']}"
+    with running_node(network) as (url, wallet):
         on_node = (f"--api={url}", wallet, "--wait=2")
         facechain("key", "new", "lab", "--no-passphrase", wallet)
         key = facechain("key", "show", "lab", wallet).decode().strip()
@@ -87,17 +123,11 @@ def answer(faces: Sequence[Image.Image], work: Path) -> Image.Image:
         copy.paste(faces[1].resize((128, 128), Image.Resampling.LANCZOS), (256, 128))
         copy.resize((448, 448)).save(edited, quality=85)
         return _screenshot(url, edited, work / "page.png")
-    finally:
-        facechain("testnet", "down", "--dir", network)
 
 
 def _screenshot(url: str, upload: Path, file: Path) -> Image.Image:
     """Upload an image on a node's page `/detect`, and return the answer down to the compared images."""
-    with sync_playwright() as playwright:
-        path = next(filter(None, map(shutil.which, BROWSERS)), None)
-        browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
-        page = browser.new_page(viewport={"width": 1000, "height": 1400})
-        page.goto(f"{url}/detect")
+    with open_page(f"{url}/detect", width=1000) as page:
         page.set_input_files("#picture", upload)
         page.click("form[data-detect] button")
         page.wait_for_selector("svg.regions rect")
@@ -105,12 +135,12 @@ def _screenshot(url: str, upload: Path, file: Path) -> Image.Image:
         box, evidence = (page.locator(name).bounding_box() for name in ("section.verdict", ".evidence"))
         height = evidence["y"] + evidence["height"] - box["y"] + 8
         page.screenshot(path=file, clip=box | {"height": height})
-        browser.close()
     return Image.open(file).convert("RGB")
 
 
 MAKERS: Final[dict[str, Callable[[Sequence[Image.Image], Path], Image.Image]]] = {
     "faces": generated,
+    "explorer": explorer,
     "anonymized": anonymized,
     "answer": answer,
 }
