@@ -7,6 +7,7 @@ The folder RUN keeps the images and a checkpoint, so the same command continues 
 """
 
 import argparse
+import itertools
 import json
 import sys
 from pathlib import Path
@@ -20,12 +21,13 @@ from torch.nn import functional
 
 from facechain.gan import Portraits
 
-POINTS = np.float32([[37.7, 43.1], [88.8, 43.4], [61.2, 71.8], [40.5, 93.3], [85.7, 93.7]])
+POINTS = np.float32([[40, 37], [87, 37], [63.5, 65], [43.5, 87], [83.5, 87]])
 """Where a portrait of 128 pixels has its eyes, its nose and the corners of its mouth."""
-SIDE, EMBEDDING, BATCH = 48, 128, 128
-MARGIN, SCALE = 0.2, 24
+SIDE, EMBEDDING, BATCH = 64, 128, 128
+MARGIN, SCALE = 0.2, 20
 """The parameters of the CosFace loss (Wang et al. 2018)."""
-RATE, DECAY = 0.03, 0.1
+RATE, DECAY = 0.06, 7
+"""The highest learning rate, and the weight decay times the square root of the number of steps."""
 SAVE_IMAGES, SAVE_STEPS = 2000, 100
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 
@@ -86,9 +88,10 @@ class Residual(nn.Sequential):
 
 def new_network(width):
     def layer(before, after, stride=1):
+        is_early = before <= width  # these layers normalise each image by itself, which removes its style
         return (
             nn.Conv2d(before, after, 3, stride, 1, bias=False),
-            nn.BatchNorm2d(after),
+            nn.GroupNorm(after, after) if is_early else nn.BatchNorm2d(after),
             nn.ReLU(inplace=True),
         )
 
@@ -124,9 +127,8 @@ def augment(images):
     moves = torch.eye(2, 3, device=DEVICE) + 0.035 * normal(2, 3)
     moves[:, 0] *= normal(1).sign()
     grid = functional.affine_grid(moves, images.shape, align_corners=False)
-    grid[..., 0] += (
-        0.09 * normal(1, 1) * (1 - 2.5 * grid[..., 0].square()).clamp(-1)
-    )  # turns the head a little
+    depth = (1 - 2.5 * grid[..., 0].square()).clamp(-1)
+    grid[..., 0] += 0.09 * normal(1, 1) * depth  # turns the head a little
     images = functional.grid_sample(images, grid, padding_mode="border", align_corners=False)
     images = torch.where(smooth(1, 5) > 1.4, images.roll(1, 0).flip(2), images)
     blur = torch.full((3, 1, 3, 3), 1 / 9, device=DEVICE)
@@ -150,30 +152,35 @@ class Muon(torch.optim.Optimizer):
             for _ in range(4):
                 gram = update @ update.T
                 update = 3.4445 * update + (2.0315 * gram @ gram - 4.775 * gram) @ update
-            weight.sub_(update.view(weight.shape) + DECAY * weight, alpha=group["lr"])
+            weight.sub_(update.view(weight.shape) + group["weight_decay"] * weight, alpha=group["lr"])
 
 
 def train(network, images, people, epochs, checkpoint):
     centres = nn.Linear(EMBEDDING, int(people.max()) + 1, bias=False, device=DEVICE)
+    per_epoch = -(-len(images) // BATCH)
+    done, steps = 0, epochs * per_epoch
+    decay = DECAY / max(steps, 1) ** 0.5
     optimizers = (
-        Muon([weight for weight in network.parameters() if weight.ndim > 1], {}),
-        torch.optim.Adam([centres.weight, *(weight for weight in network.parameters() if weight.ndim == 1)]),
+        Muon([weight for weight in network.parameters() if weight.ndim > 1], {"weight_decay": decay}),
+        torch.optim.Adam([weight for weight in network.parameters() if weight.ndim == 1]),
+        torch.optim.AdamW(centres.parameters(), weight_decay=decay, fused=True),
     )
-    parts, done, steps = (network.train(), centres, *optimizers), 0, epochs * len(images) // BATCH
+    parts = network.train(), centres, *optimizers
     if checkpoint.exists():
         done, states = torch.load(checkpoint, DEVICE, weights_only=True)
         for part, state in zip(parts, states, strict=True):
             part.load_state_dict(state)
     for step in range(done + 1, steps + 1):
         torch.manual_seed(step)
-        rows = torch.randint(len(images), (BATCH,))
+        epoch, first = divmod(step - 1, per_epoch)
+        rows = np.random.default_rng(epoch).permutation(len(images))[first::per_epoch]
         shown = people[rows].to(DEVICE)
         cosines = embed(network, augment(planes(images[rows]))) @ functional.normalize(centres.weight).T
-        cosines[range(BATCH), shown] -= MARGIN
+        cosines[range(len(rows)), shown] -= MARGIN
         loss = functional.cross_entropy(SCALE * cosines, shown)
         loss.backward()
         for optimizer in optimizers:
-            optimizer.param_groups[0]["lr"] = RATE * min(step / 20, 2 * (1 - step / (steps + 1)))
+            optimizer.param_groups[0]["lr"] = RATE * min(step / 40, 1 - step / (steps + 1))
             optimizer.step()
             optimizer.zero_grad()
         if step % SAVE_STEPS == 0 or step == steps:
@@ -181,18 +188,32 @@ def train(network, images, people, epochs, checkpoint):
             print(f"step {step} of {steps}: loss {loss.item():.2f}", file=sys.stderr)
 
 
+def frame(image, points, wanted):
+    """Turn, scale and cut an image so that `points` come to lie at `wanted`. Return it with the matrix."""
+    matrix = cv2.estimateAffinePartial2D(points, wanted, ransacReprojThreshold=999)[0]
+    return cv2.warpAffine(image, matrix, (128, 128), None, cv2.INTER_CUBIC, cv2.BORDER_REPLICATE), matrix
+
+
 def align(image, detector):
-    """Frame the face in the middle of a square RGB image like a portrait. If none is found, the middle is cut out."""
-    found = detector.detect(cv2.resize(image[..., ::-1], (160, 160), interpolation=cv2.INTER_AREA))[1]
-    points = POINTS * 0.55 + (45, 48)
-    if found is not None:
-        points = found[np.abs(found[:, :2] + found[:, 2:4] / 2 - 80).sum(1).argmin(), 4:14].reshape(5, 2)
-    matrix = cv2.estimateAffinePartial2D(points * len(image) / 160, POINTS, ransacReprojThreshold=999)[0]
-    return cv2.warpAffine(image, matrix, (128, 128), flags=cv2.INTER_CUBIC, borderMode=cv2.BORDER_REPLICATE)
+    """Frame the face in the middle of a square RGB image like a portrait. If none is found, the middle is cut out.
+
+    One detection is off by several pixels, so this takes the mean of several views, half of them mirrored.
+    """
+    points, estimates = ((POINTS - 64) / 256 + 0.5) * len(image), []
+    for zoom, mirrored in itertools.product((0.45, 0.55, 0.62, 0.7), (False, True)):
+        view, matrix = frame(image, points, (POINTS - 64) * zoom + 64)
+        found = detector.detect(view[:, :: -1 if mirrored else 1, ::-1].copy())[1]
+        if found is not None:
+            seen = found[np.abs(found[:, :2] + found[:, 2:4] / 2 - 64).sum(1).argmin(), 4:14].reshape(5, 2)
+            if mirrored:
+                seen = seen[[1, 0, 2, 4, 3]] * (-1, 1) + (127, 0)
+            estimates.append(cv2.transform(seen[None], cv2.invertAffineTransform(matrix))[0])
+            points = np.mean(estimates, 0)
+    return frame(image, points, POINTS)[0]
 
 
 def open_detector(path):
-    return cv2.FaceDetectorYN.create(str(path), "", (160, 160), 0.5)
+    return cv2.FaceDetectorYN.create(str(path), "", (128, 128), 0.5)
 
 
 def read_lfw(folder, listing, detector):
@@ -225,10 +246,10 @@ def parse_options(arguments):
     add = parser.add_argument
     add("run", type=Path, help="the folder for the images and the checkpoint")
     add("--batch", help="learn from this batch folder, instead of generating people")
-    add("--people", type=int, default=1000, help="default: %(default)s")
-    add("--per-person", type=int, default=16, help="default: %(default)s")
+    add("--people", type=int, default=2000, help="default: %(default)s")
+    add("--per-person", type=int, default=8, help="default: %(default)s")
     add("--variety", default="high", help="default: %(default)s")
-    add("--epochs", type=int, default=8, help="default: %(default)s")
+    add("--epochs", type=int, default=6, help="default: %(default)s")
     add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
     add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate images")
     add("--lfw", type=Path, help="LFW's images, in a folder for each person; without it, nothing is tested")

@@ -3,7 +3,6 @@
 import importlib.util
 import itertools
 from pathlib import Path
-from types import SimpleNamespace
 
 import cv2
 import numpy as np
@@ -67,16 +66,39 @@ def test_a_fold_is_judged_with_the_threshold_of_the_other_nine(example):
     assert example.fold_accuracies(scores, same).tolist() == [50] + [100] * 9
 
 
-def test_pairs_are_read_and_the_middle_face_is_framed_like_a_portrait(example):
-    portraits = [image for image, _ in example.synthetic_people(3, 1, "low")]
-    for name, image in zip(("Ann/Ann_0001", "Ann/Ann_0012", "Bo/Bo_0002"), portraits, strict=True):
+class DotDetector:
+    """Finds a face of five red dots. It errs to the right, and also reports a face in the corner."""
+
+    def detect(self, image):
+        dots = cv2.connectedComponentsWithStats(np.uint8(image[..., 2] > 127))[3][1:]
+        if len(dots) != 5:
+            return 1, None
+        dots = sorted(dots.tolist(), key=lambda dot: dot[1])
+        points = np.float32([*sorted(dots[:2]), dots[2], *sorted(dots[3:])]) + np.float32([3, 0])
+        face = np.float32([*cv2.boundingRect(points), *points.ravel()])
+        return 1, np.stack([face / 4, face])
+
+
+def dots_at(points, side):
+    image = np.zeros((side, side, 3), np.uint8)
+    for point in np.rint(points).astype(int).tolist():
+        cv2.circle(image, point, 6, (255, 0, 0), -1)
+    return image
+
+
+def test_the_middle_face_is_framed_like_a_portrait_despite_the_detectors_error(example):
+    turned = cv2.transform(example.POINTS[None], cv2.getRotationMatrix2D((0, 0), 8, 0.9))[0]
+    aligned = example.align(dots_at(turned + 70, 250), DotDetector())
+    found = cv2.connectedComponentsWithStats(np.uint8(aligned[..., 0] > 127))[3][1:]
+    assert np.linalg.norm(found[:, None] - example.POINTS, axis=2).min(0).max() < 1.5
+
+
+def test_pairs_are_read_and_an_image_without_a_face_gives_its_middle(example):
+    greys = {"Ann/Ann_0001": 30, "Ann/Ann_0012": 60, "Bo/Bo_0002": 90}
+    for name, grey in greys.items():
         Path(name).parent.mkdir(exist_ok=True)
-        Image.fromarray(cv2.copyMakeBorder(image, *[96] * 4, cv2.BORDER_REPLICATE)).save(
-            f"{name}.jpg", quality=95
-        )
+        Image.fromarray(np.pad(np.full((160, 160), grey, np.uint8), 48)).save(f"{name}.jpg", quality=95)
     Path("pairs.txt").write_text("10\t300\nAnn\t1\t12\nBo\t2\tAnn\t1\n\n")
-    middle = np.float32([48, 48, 64, 64, *(example.POINTS / 2 + 48).ravel()])
-    detector = SimpleNamespace(detect=lambda _: (1, np.stack([middle / 4, middle])))
-    faces, pairs, same = example.read_lfw(Path(), Path("pairs.txt"), detector)
+    faces, pairs, same = example.read_lfw(Path(), Path("pairs.txt"), DotDetector())
     assert (pairs.tolist(), same.tolist()) == ([[0, 1], [2, 0]], [True, False])
-    assert (faces.float() - torch.stack([example.shrink(image) for image in portraits])).abs().mean() < 2
+    assert [face.unique().tolist() for face in faces] == [[30], [60], [90]]
