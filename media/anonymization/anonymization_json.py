@@ -106,6 +106,14 @@ class ResultEntry:
     """Whether the result is smaller than its photograph."""
     quality: int | None = None
     """The quality that was asked for, at which corrections are encoded too."""
+    pixel_hash: bytes | None = None
+    """A hash of the result's pixels, which new metadata does not change. None if nothing is hidden, since it could
+    then be the original's."""
+    is_unedited: bool | None = None
+    """Whether it is certain that no correction has taken over another program's changes to the pixels.
+
+    None in an entry of 0.4.0 or 0.5.0, until a run with its photograph completes it.
+    """
 
     @property
     def hidden(self) -> tuple[Box, ...]:
@@ -176,6 +184,7 @@ class ResultEntry:
             "reduced": self.is_reduced,
             "quality": self.quality,
             "warnings": self.warnings,
+            "pixel_hash": self.pixel_hash and self.pixel_hash.hex(),
         }
         return {
             "sha256": self.file_hash.hex(),
@@ -187,6 +196,7 @@ class ResultEntry:
             "fill_reasons": self.fill_reasons,
             "faces_kept": len(self.kept),
             "checked": self.is_checked,
+            **({} if self.is_unedited is None else {"unedited": self.is_unedited}),
             **{key: value for key, value in optional.items() if value},
         }
 
@@ -311,6 +321,7 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
     replaced, filled, from_stand_ins, covered, kept, dropped, uncovered = (
         tuple(map(_box, boxes)) for boxes in (item["replaced"], item["filled"], *optional)
     )
+    unedited = item.get("unedited") if "checked" in item else True  # 0.3.0 had no corrections
     return ResultEntry(
         file_hash=_digest(item["sha256"]),
         width=int(item["width"]),
@@ -330,6 +341,8 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         uncovered_by=str(item.get("uncovered_by", "")),
         is_reduced=item.get("reduced") is True,
         quality=int(item["quality"]) if "quality" in item else None,
+        pixel_hash=_digest(item["pixel_hash"]) if "pixel_hash" in item else None,
+        is_unedited=None if unedited is None else unedited is True,
     )
 
 

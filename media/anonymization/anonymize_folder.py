@@ -14,7 +14,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ...consensus.base.hashing import sha256
 from ..errors import ConfigError, ExplainedError, OutOfMemoryError
@@ -31,6 +31,7 @@ from .output_listings import RecordedFolder
 from .painter import shipped_painter
 from .parallel.s3_results import S3Results
 from .parallel.scheduling import Drawn, Workers, draw_all
+from .real_face_search import RealFaceSearch
 from .replacement import CoveredFace
 from .review.apply_decisions import recorded_faces
 from .review.folder_check import FolderCheck, RealFacesError
@@ -41,12 +42,6 @@ if TYPE_CHECKING:
     from .detection import Detector
     from .painter import FacePainter
     from .stand_ins.portraits import StandIns
-
-FACES_BACK: Final = "it was changed, and shows real faces or boxes that were hidden"
-FACES_UNKNOWN: Final = (
-    "it was changed and could not be compared with its photograph, so real faces may be back"
-)
-MAKE_AGAIN: Final = "delete it, and run the command with its photograph to make it again with its covers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,7 +98,7 @@ class AnonymizationReport:
     folder: FolderCheck = field(default_factory=FolderCheck)
     """How the whole output folder compares with its record, at the end of the run."""
     warnings: tuple[str, ...] = ()
-    """Warnings about the output folder's storage, such as old versions in S3."""
+    """Warnings about the output folder as a whole, such as old versions in S3."""
 
     @property
     def without_face(self) -> tuple[AnonymizedFile, ...]:
@@ -193,10 +188,7 @@ class FolderRun:
     folder: RecordedFolder
     anonymizer: Anonymizer
     review: ReviewFolder | None
-    _originals: set[bytes] = field(default_factory=set)
-    """The hashes of this run's photographs in which something is hidden."""
-    _edits: dict[bytes, bool] = field(default_factory=dict)
-    """For the hash of each changed result that was compared with its photograph, whether it shows what was hidden."""
+    real_faces: RealFaceSearch
     _corrected: dict[str, list[str]] = field(default_factory=dict)
     """The names of the corrected results, present or deleted, that this run does not write, by their `without_suffix`."""
 
@@ -229,6 +221,16 @@ class FolderRun:
         check, location = self.folder.check(), self.folder.location
         changed = {location / name for name in check.changed}
         others = (item for item in failed if not isinstance(item.error, RealFacesError))
+        errors, warnings = dict(self.real_faces.errors(check)), list(self.folder.warnings)
+        written = {image.output_name for image in self.images}
+        for twin in self.real_faces.twins():
+            has_own_photograph = {twin.name, twin.twin} <= written
+            if twin.is_against_decision and not has_own_photograph:
+                hint = "delete it, or cover the same there"
+                errors.setdefault(twin.name, RealFacesError(f"it {twin.problem}", hint=hint))
+            else:
+                warnings.append(f"{location / twin.name} {twin.problem}")
+        real_faces = (RefusedFile(source=str(location / name), error=error) for name, error in errors.items())
         return AnonymizationReport(
             files=tuple(
                 dataclasses.replace(file, is_changed=True, is_checked=False)
@@ -236,30 +238,18 @@ class FolderRun:
                 else file
                 for file in files
             ),
-            failed=(*others, *self._real_faces(check)),
+            failed=(*others, *real_faces),
             contact_sheet=location / SHEET_FILE if self.folder.has_listings() else None,
             folder=check,
-            warnings=tuple(self.folder.warnings),
+            warnings=tuple(warnings),
         )
-
-    def _real_faces(self, check: FolderCheck) -> Iterator[RefusedFile]:
-        """Yield an error for each file in the folder that shows what was hidden, or cannot be shown not to."""
-        for name in check.changed:
-            shows_hidden = self._edits.get(self.folder.file_hash(name) or b"")
-            if self.folder.entries[name].has_faces and shows_hidden is not False:
-                error = RealFacesError(FACES_BACK if shows_hidden else FACES_UNKNOWN, hint=MAKE_AGAIN)
-                yield RefusedFile(source=str(self.folder.location / name), error=error)
-        for name in check.other_files if self._originals else ():
-            if self.folder.file_hash(name) in self._originals:
-                error = RealFacesError(
-                    "it is an original photograph with real faces", hint="move it out of the folder"
-                )
-                yield RefusedFile(source=str(self.folder.location / name), error=error)
 
     def _finish(self, image: FoundImage, outcome: Callable[[], Drawn]) -> AnonymizedFile | RefusedFile:
         """Sign and save one anonymised photograph. If calling `outcome` to get it fails, return the error instead."""
         try:
             job, done = outcome()
+            if done and done.is_changed:  # signing it may fail
+                self.real_faces.learn(image, job, done)
             return self.store(image, job, mark_photograph(job, done, self.anonymizer.marker))
         except (ExplainedError, ImageRejected) as error:
             error.__cause__ = error.__context__ = None  # their tracebacks would keep the photograph in memory
@@ -321,10 +311,7 @@ class FolderRun:
         is_decided = done.state and any(area.decision for area in done.state.areas)
         if self.review and done.state and (is_decided or job.decisions or name in self.review.saved):
             self.review.saved[name] = done.state.decisions
-        if done.entry.has_faces:
-            self._originals.add(sha256(job.photograph))
-        if done.is_changed and job.earlier:
-            self._edits[sha256(job.earlier[0])] = done.shows_hidden
+        self.real_faces.learn(image, job, done)
         return AnonymizedFile(
             source=image.name,
             result=self.folder.location / name,
@@ -391,4 +378,10 @@ def open_run(
         renamed = list(map(anonymizer.output.renamed, images))
         if review is not None:
             review.match_names(image.output_name for image in renamed)
-        yield FolderRun(images=renamed, folder=folder, anonymizer=anonymizer, review=review)
+        yield FolderRun(
+            images=renamed,
+            folder=folder,
+            anonymizer=anonymizer,
+            review=review,
+            real_faces=RealFaceSearch(folder, review),
+        )

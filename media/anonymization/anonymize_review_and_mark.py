@@ -16,16 +16,26 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 
 from ...consensus.base.hashing import sha256
+from ..errors import TargetExistsError
+from ..formats.identification import JPEG
 from ..marks.manifest_parser import find_store
+from ..metadata.embedded_images import embedded_images
+from ..metadata.exif import has_position
 from ..pixels.frames import decoding, open_checked
 from .alignment import Array, Box
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
 from .conversion.output_options import OutputOptions, Size, converted, scaled_box
 from .cover_reasons import FillReason
-from .detection import Detector, FaceSearch
+from .detection import Detector, FaceSearch, Findings
 from .face_covers import Cover
-from .match_result_to_original import is_result_of, shows_hidden
+from .match_result_to_original import (
+    has_recorded_pixels,
+    hash_pixels,
+    is_result_of,
+    read_original,
+    shows_hidden,
+)
 from .painter import FacePainter, shipped_painter
 from .replacement import Action, CoveredFace, Treatment, apply_treatments
 from .review.apply_decisions import (
@@ -36,6 +46,7 @@ from .review.apply_decisions import (
     entry_with,
     fitted,
     recovered_areas,
+    with_dropped_faces,
 )
 from .review.decisions import Decision, PhotographDecisions
 from .review.earlier_covers import (
@@ -44,7 +55,7 @@ from .review.earlier_covers import (
     with_defaults_recorded,
     with_earlier_covers,
 )
-from .review.redraw import redraw
+from .review.redraw import before_encoding, redraw
 from .review.result_state import ResultState
 from .strip_metadata import BareImage, read_bare
 
@@ -60,6 +71,9 @@ HIDDEN_AGAIN: Final = (
 )
 OTHER_FORMAT: Final = (
     "A reviewed result has the same name with another suffix. Any covers from that review were applied."
+)
+METADATA_SIGNED: Final = (
+    "It was signed with the metadata that another program has added. Check that it names nobody."
 )
 MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
 
@@ -181,7 +195,7 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
         seen = {None, state.unmarked_hash, state.entry.file_hash.hex()}
         is_checked = decisions.is_checked and decisions.result_hash in seen
         is_checked &= job.accepts_edits or decisions.digest != state.entry.uncovered_by
-    entry = replace(state.entry, is_checked=is_checked and sha256(data) == state.entry.file_hash)
+    entry = _completed(replace(state.entry, is_checked=is_checked), data)
     if entry.is_checked:
         entry = replace(entry, uncovered=(), uncovered_by="")
     is_marked = find_store(data) is not None
@@ -203,13 +217,24 @@ def mark_photograph(
 ) -> FinishedPhotograph | None:
     """Add a signed C2PA manifest to the result `done`, if it has replaced or covered areas and no manifest yet.
 
-    Return None if `done` is None, or if another program has edited the file.
+    Return None if `done` is None. A result to which another program has added only metadata, such as a caption,
+    is signed with it. That also renews a manifest which the change has made invalid.
+
+    Raises:
+        TargetExistsError: another program has changed an unsigned result in any other way.
     """
-    if done is None or marker is None or done.is_marked or not done.entry.has_faces:
+    if done is None or marker is None or not done.entry.has_faces:
         return done
-    data, entry = done.data or (job.earlier and job.earlier[0]), done.entry
-    if not data or sha256(data) != entry.file_hash:
-        return None
+    data, entry = done.data or (job.earlier[0] if job.earlier else b""), done.entry
+    obstacle = _obstacle_to_signing(data, entry) if done.is_changed else None
+    if done.is_marked and (obstacle or not (done.is_changed and job.may_rewrite)):
+        return done
+    if obstacle:
+        raise TargetExistsError(
+            f"its result cannot be signed, because another program has {obstacle}",
+            hint="delete the result to make it again, or check it with --review and without --mark, which keeps "
+            "changed pixels and removes added metadata",
+        )
     if entry.replaced:
         marked = marker.for_replaced_faces(entry.method.model, entry.method.stand_ins).mark(data)
     else:
@@ -220,8 +245,27 @@ def mark_photograph(
         state=done.state and replace(done.state, entry=entry),
         data=marked.data,
         is_marked=True,
-        notes=(*done.notes, *marked.notes),
+        notes=(*done.notes, *marked.notes, *((METADATA_SIGNED,) if done.is_changed else ())),
     )
+
+
+def _obstacle_to_signing(result: bytes, entry: ResultEntry) -> str | None:
+    """Return what another program has done to a result, if it is more than to add harmless metadata."""
+    if any(embedded_images(result)):
+        return "added a thumbnail or preview"
+    if has_position(result):
+        return "added a GPS position"
+    if entry.pixel_hash is None:
+        return "changed the file, and the release that wrote it recorded no hash of its pixels"
+    return None if has_recorded_pixels(result, entry) else "changed its pixels"
+
+
+def _completed(entry: ResultEntry, result: bytes) -> ResultEntry:
+    """Return `entry` as it is to be recorded for the file `result`. A changed file is not checked."""
+    entry = replace(entry, is_unedited=bool(entry.is_unedited))
+    if sha256(result) != entry.file_hash:
+        return replace(entry, is_checked=False)
+    return replace(entry, pixel_hash=(entry.pixel_hash or hash_pixels(result)) if entry.has_faces else None)
 
 
 def _other_options(entry: ResultEntry, state: ResultState | None, anonymizer: Anonymizer) -> tuple[str, ...]:
@@ -275,6 +319,7 @@ def _first_result(photograph: bytes, anonymizer: Anonymizer) -> tuple[bytes, Res
         is_reduced=anonymizer.output.max_size is not None
         and max(_stored_size(photograph)) > max(done.width, done.height),
         quality=anonymizer.output.quality,
+        is_unedited=True,
     )
     return done.data, _state(photograph, entry_with(entry, areas), areas, anonymizer), done.notes
 
@@ -352,9 +397,9 @@ def _with_changes(done: FinishedPhotograph, job: PhotographJob) -> FinishedPhoto
     """Note whether the earlier result, if it stays, was changed by another program, and with what effect."""
     if job.earlier is None or done.data is not None or sha256(job.earlier[0]) == done.entry.file_hash:
         return done
-    return replace(
-        done, is_changed=True, shows_hidden=shows_hidden(job.earlier[0], done.entry, job.photograph)
-    )
+    result, entry = job.earlier[0], done.entry
+    is_back = not has_recorded_pixels(result, entry) and shows_hidden(result, entry, job.photograph)
+    return replace(done, is_changed=True, shows_hidden=is_back)
 
 
 def _state(
@@ -383,24 +428,37 @@ def _earlier_state(
     if entry.file_hash != file_hash == newest.file_hash and uncovers_nothing(entry, newest):
         entry = newest
     state = next((item for item in job.states if item.agrees_with(entry)), None)
-    is_known = state and (state.entry.file_hash, state.photograph_hash) == (file_hash, photograph_hash)
+    is_known = state and state.photograph_hash == photograph_hash and has_recorded_pixels(result, entry)
     if not is_known and not is_result_of(result, entry, job.photograph):
         return None
     is_marked = find_store(result) is not None
     lacks_mark = job.needs_mark and entry.has_faces and not is_marked
     if lacks_mark and not job.may_rewrite:
-        return None
+        raise TargetExistsError(
+            "its result already exists, and is not signed",
+            hint="give a `review_folder` to sign earlier results, or delete the result",
+        )
     if state is not None:
         return replace(state, entry=entry_with(entry, state.areas), photograph_hash=photograph_hash)
+    found = None
+    if entry.is_unedited is None:
+        found = _search_again(job.photograph, result, entry, anonymizer.detector)
+        entry = with_dropped_faces(entry, found)
     if job.decisions is None and not job.needs_state and not lacks_mark:
-        entry = replace(entry, is_checked=entry.is_checked and entry.file_hash == file_hash)
+        entry = _completed(entry, result)
         other = _other_options(entry, None, anonymizer)
         return FinishedPhotograph(
             entry=entry, state=None, data=None, is_marked=is_marked, other_options=other
         )
-    found = find_faces(read_bare(job.photograph), anonymizer.detector, (entry.width, entry.height))
+    found = found or _search_again(job.photograph, result, entry, anonymizer.detector)
     default = Action.REPLACE if anonymizer.replace else Action(anonymizer.cover)
     return _state(job.photograph, entry, recovered_areas(entry, found, default), anonymizer)
+
+
+def _search_again(photograph: bytes, result: bytes, entry: ResultEntry, detector: Detector) -> Findings:
+    return find_faces(
+        read_original(photograph, read_bare(result), entry), detector, (entry.width, entry.height)
+    )
 
 
 def _corrected(
@@ -418,8 +476,8 @@ def _corrected(
         for at, (old, new) in enumerate(zip(state.areas, areas, strict=False))
         if _needs_aligning(new) and not old.decision
     }
-    is_edited = sha256(result) != entry.file_hash
-    if changed or (is_edited and job.accepts_edits):
+    if changed or (job.accepts_edits and sha256(result) != entry.file_hash):
+        is_edited = not has_recorded_pixels(result, entry)
         # Draw unchanged areas again too if another program edited the file, since it may have put real faces
         # back. Do the same with new faces if the model has changed, since an entry names only one model.
         is_other_model = _method(anonymizer, areas, entry.method.stand_ins) != entry.method
@@ -429,7 +487,10 @@ def _corrected(
             if area.outcome and (is_edited or (is_other_model and area.outcome.is_replaced))
         }
         shown = read_bare(result)
-        original = converted(read_bare(job.photograph), shown.size, shown.format, entry.quality)
+        original = converted(
+            read_original(job.photograph, shown, entry), shown.size, shown.format, entry.quality
+        )
+        shown, is_unedited = (shown, False) if is_edited else _restored(original, shown, state, anonymizer)
         areas = [
             _aligned(area, original, anonymizer) if at in changed else area for at, area in enumerate(areas)
         ]
@@ -438,11 +499,34 @@ def _corrected(
         )
         result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
         entry = replace(
-            entry, file_hash=sha256(result), method=_method(anonymizer, areas, entry.method.stand_ins)
+            entry,
+            file_hash=sha256(result),
+            pixel_hash=None,
+            is_unedited=is_unedited,
+            method=_method(anonymizer, areas, entry.method.stand_ins),
         )
         state = replace(state, unmarked_hash=entry.file_hash.hex())
     areas = [area for area in areas if area.kind is not AreaKind.BOX or area.action]
     return result, replace(state, entry=entry_with(entry, areas), areas=tuple(areas))
+
+
+def _restored(
+    original: BareImage, result: BareImage, state: ResultState, anonymizer: Anonymizer
+) -> tuple[BareImage, bool]:
+    """Return a recorded result without the losses of its encoding, and whether it is certainly unedited.
+
+    Otherwise it stays as it is, because the original would bring back what a person has painted over. The result
+    of an earlier release is proven unedited if it can be made again byte for byte.
+    """
+    is_unedited = bool(state.entry.is_unedited)
+    if not result.is_lossy:
+        return result, is_unedited
+    if result.format is JPEG:  # its blocks hardly change when encoded again, so no face need be painted anew
+        return before_encoding(original, result, state.areas, None) if is_unedited else result, is_unedited
+    image = before_encoding(original, result, state.areas, anonymizer.draw)
+    if is_unedited or sha256(image.encode(keep_credit=state.keeps_credit)).hex() == state.unmarked_hash:
+        return image, True
+    return result, False
 
 
 def _drawing(area: Area) -> Treatment | None:

@@ -7,6 +7,7 @@ photographs that differ only inside those faces cannot be told apart.
 
 from __future__ import annotations
 
+import hashlib
 from dataclasses import replace
 from itertools import product
 from typing import Final
@@ -58,29 +59,54 @@ PART_DETAIL_MIN: Final = 1.5
 """A part whose details vary by fewer levels is plain, and would look the same under a cover."""
 
 
+def hash_pixels(result: bytes) -> bytes | None:
+    """Return the SHA-256 of an image's size and visible pixels, or None if it cannot be decoded."""
+    try:
+        image = read_bare(result)
+    except ImageRejected:
+        return None
+    digest = hashlib.sha256(b"%d %d " % image.size)
+    for plane in (image.rgb, image.alpha):
+        digest.update(b"" if plane is None else np.ascontiguousarray(plane).data)
+    return digest.digest()
+
+
+def has_recorded_pixels(result: bytes, entry: ResultEntry) -> bool:
+    """Return whether a file is known to be the result that `entry` describes, at most with other metadata."""
+    if sha256(result) == entry.file_hash:
+        return True
+    return entry.pixel_hash is not None and hash_pixels(result) == entry.pixel_hash
+
+
+def read_original(photograph: bytes, result: BareImage, entry: ResultEntry) -> BareImage:
+    """Decode a photograph at its full size, in the colours that its result has."""
+
+    def distance(original: BareImage) -> float:
+        rgb = converted(original, result.size, result.format, None).rgb
+        return cv2.norm(rgb, result.rgb, cv2.NORM_L2, _untouched(entry, rgb.shape[:2], 1).view(np.uint8))
+
+    originals = _decodings(photograph)
+    return min(originals, key=distance) if originals[1:] else originals[0]
+
+
 def is_result_of(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     """Return whether the file `result`, which `entry` describes, is the anonymised version of `photograph`."""
-    original = read_bare(photograph)
+    originals = _decodings(photograph)
     try:
         written = read_bare(result)
     except ImageRejected:
         return False
-    if written.size != (entry.width, entry.height) or not _fits(original.size, entry):
+    if written.size != (entry.width, entry.height) or not _fits(originals[0].size, entry):
         return False
-    original = converted(original, written.size, written.format, entry.quality)
     block, tolerance = 1, LOSSLESS_TOLERANCE
     if written.is_lossy or written.format is GIF:
         block, tolerance = LOSSY_BLOCK, LOSSY_TOLERANCE + max(QUALITY - (entry.quality or QUALITY), 0) // 2
-    first, second = _brightness(original, block), _brightness(written, block)
-    is_compared = np.ones(first.shape, np.bool_)
-    for left, top, right, bottom in entry.hidden:
-        margin = round(FACE_MARGIN * max(right - left, bottom - top)) + 1
-        rows = slice(max(top - margin, 0) // block, (bottom + margin) // block + 1)
-        is_compared[rows, max(left - margin, 0) // block : (right + margin) // block + 1] = False
-    differs = (np.abs(first - second) > tolerance)[is_compared]
-    return bool(
-        differs.sum() <= (0 if sha256(result) == entry.file_hash else EDITED_SHARE_MAX * differs.size)
-    )
+    shown = _brightness(written, block)
+    fitted = (converted(original, written.size, written.format, entry.quality) for original in originals)
+    differs = np.all([np.abs(_brightness(item, block) - shown) > tolerance for item in fitted], axis=0)
+    differs = differs[_untouched(entry, shown.shape, block)]
+    is_exact = has_recorded_pixels(result, entry) if entry.is_unedited else sha256(result) == entry.file_hash
+    return bool(differs.sum() <= (0 if is_exact else EDITED_SHARE_MAX * differs.size))
 
 
 def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
@@ -89,15 +115,34 @@ def shows_hidden(result: bytes, entry: ResultEntry, photograph: bytes) -> bool:
     Patterns are compared and not colours, so that a face is also recognised after an export with other tones.
     """
     written = read_bare(result)
-    original = converted(read_bare(photograph), written.size, written.format, None)
+    original = converted(read_original(photograph, written, entry), written.size, written.format, None)
     return any(
-        _has_same_part(original, written, box)
-        or (
-            _is_same_area(original, written, box)
-            and not _is_cover(original, written, box, is_rectangle=box in entry.boxes)
-        )
-        for box in entry.hidden
+        shows_original(original, written, box, is_rectangle=box in entry.boxes) for box in entry.hidden
     )
+
+
+def shows_original(original: BareImage, written: BareImage, box: Box, *, is_rectangle: bool) -> bool:
+    """Return whether `written` has in `box` all or part of what `original`, of the same size, has there."""
+    return _has_same_part(original, written, box) or (
+        _is_same_area(original, written, box)
+        and not _is_cover(original, written, box, is_rectangle=is_rectangle)
+    )
+
+
+def _decodings(photograph: bytes) -> list[BareImage]:
+    """Decode a photograph in each way that its result may have. Up to 0.4.0, HDR and wide gamuts were not converted."""
+    image = read_bare(photograph)
+    return [image, read_bare(photograph, applies_colour_codes=False)] if image.has_colour_codes else [image]
+
+
+def _untouched(entry: ResultEntry, shape: tuple[int, ...], block: int) -> Array:
+    """Return a mask of the squares of `block` pixels a side that no new face or cover reaches."""
+    mask = np.ones(shape, np.bool_)
+    for left, top, right, bottom in entry.hidden:
+        margin = round(FACE_MARGIN * max(right - left, bottom - top)) + 1
+        rows = slice(max(top - margin, 0) // block, (bottom + margin) // block + 1)
+        mask[rows, max(left - margin, 0) // block : (right + margin) // block + 1] = False
+    return mask
 
 
 def _is_same_area(original: BareImage, written: BareImage, box: Box) -> bool:

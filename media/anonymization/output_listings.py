@@ -177,6 +177,15 @@ class RecordedFolder(ResultFolder):
             return None
         return self._hashes[name][1]
 
+    def content(self, name: str) -> bytes:
+        """Return the bytes of a file in the folder, or none if it cannot be read."""
+        try:
+            return self._read(name)
+        except ConnectionError:
+            raise
+        except (FileRejected, OSError):
+            return b""
+
     def _files(self) -> Source:
         return FolderSource(self.path, follow_links=True)
 

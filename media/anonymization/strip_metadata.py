@@ -57,6 +57,8 @@ class BareImage:
     """The map projection, such as equirectangular, if the file says that the image is a panorama."""
     quality: int | None = None
     """The quality at which a lossy format is encoded, if it is not `QUALITY`."""
+    has_colour_codes: bool = False
+    """Whether the pixels were converted from a colour space that the file states by code points (cICP or nclx)."""
 
     @property
     def size(self) -> tuple[int, int]:
@@ -89,7 +91,7 @@ class BareImage:
         return put_packet(data, packet) if packet and self.format in PACKET_INSERTERS else data
 
 
-def read_bare(data: bytes) -> BareImage:
+def read_bare(data: bytes, *, applies_colour_codes: bool = True) -> BareImage:
     """Decode a still image. Data appended to a JPEG, such as a second view or a video, is ignored.
 
     Raises:
@@ -107,7 +109,7 @@ def read_bare(data: bytes) -> BareImage:
             )
         header = open_checked(data)
         credit, projection = read_kept_metadata(data, header)
-        codes = read_colour_codes(data, found, header)
+        codes = read_colour_codes(data, found, header) if applies_colour_codes else None
     rgb, notes = _in_srgb(samples[..., :3], header, codes)
     if samples.dtype != np.uint8:
         samples, notes = (samples >> 8).astype(np.uint8), (REDUCED, *notes)
@@ -125,6 +127,7 @@ def read_bare(data: bytes) -> BareImage:
         notes=notes,
         credit=credit,
         projection=projection,
+        has_colour_codes=codes is not None and codes.is_known,
     )
 
 

@@ -6,10 +6,22 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import ImageOps
 
 from facechain.cli.main import run
 from facechain.media import anonymization
-from support.output_folder import COVER_TAG, FACES, TAG, photograph, shows, write_decisions, write_photograph
+from support.output_folder import (
+    COVER_TAG,
+    FACES,
+    TAG,
+    add_caption,
+    add_exif,
+    exif_with_thumbnail,
+    photograph,
+    shows,
+    write_decisions,
+    write_photograph,
+)
 from support.photographs import DETECTOR, file_of, opened
 
 PHOTO = photograph()
@@ -208,3 +220,76 @@ def test_part_of_a_hidden_area_is_an_error_but_a_new_encoding_is_not(anonymize, 
         edited[part] = image[part]
         result.write_bytes(file_of(edited, "JPEG", quality=85))
         assert "public/c.jpg: it was changed, and shows real faces" in anonymize(code=3)
+
+
+def test_a_result_that_lacks_the_cover_of_its_other_format_is_an_error_until_it_is_made_again(anonymize):
+    web = ("--format", "webp", "--max-size", "99")
+    anonymize()
+    assert "hides" not in anonymize(*web, "--no-replace")
+    message = "public/a.png: it shows what a.webp hides"
+    assert message in anonymize(*web, name="a.webp", decided=COVER_TAG, code=3)
+    assert message in anonymize(source="more", user="second", code=3)
+    RESULT.unlink()
+    assert "hides" not in anonymize()
+    assert not shows(RESULT, TAG, PHOTO)
+
+
+def test_a_face_that_is_kept_in_only_one_format_gets_a_warning(anonymize):
+    anonymize(decided=KEEP)
+    assert "warning: public/a.png shows what a.jpg hides" in anonymize(
+        "--format", "jpeg", name="a.jpg", decided=FILL
+    )
+
+
+def test_different_photographs_with_one_stem_are_not_compared(anonymize):
+    anonymize()
+    Path("more/a.jpg").write_bytes(file_of(np.roll(PHOTO, 35, axis=0), "JPEG"))
+    assert "hides" not in anonymize(source="more/a.jpg", name="a.jpg", decided=COVER_TAG)
+
+
+@pytest.mark.parametrize("bar", [0, 8])
+def test_a_thumbnail_of_the_original_is_an_error_and_one_of_the_result_is_not(anonymize, bar):
+    anonymize("--no-replace")
+    data = RESULT.read_bytes()
+
+    def add_thumbnail(source):
+        RESULT.write_bytes(data)
+        add_exif(RESULT, exif_with_thumbnail(ImageOps.expand(opened(source).reduce(2), (0, bar))))
+
+    add_thumbnail(data)
+    assert "warning: public/a.png was changed" in anonymize()
+    add_thumbnail(file_of(PHOTO))
+    for source in ("photos", "more"):
+        assert "public/a.png: its metadata has a thumbnail" in anonymize(source=source, code=3)
+    RESULT.rename("public/copy.png")
+    assert "public/copy.png: a thumbnail or preview in it shows real faces" in anonymize(
+        "--no-replace", code=3
+    )
+
+
+@pytest.mark.parametrize("size, angle", [((140, 100), 0), ((84, 60), 90), ((200, 200), 0)])
+def test_a_resized_original_is_an_error_and_a_resized_result_is_not(anonymize, size, angle):
+    def copy(file):
+        opened(file.read_bytes()).resize(size).rotate(angle, expand=True).save("public/copy.jpg", quality=85)
+
+    write_photograph(Path("more/b.png"), np.roll(PHOTO, 35, axis=0))
+    anonymize("--no-replace")
+    copy(RESULT)
+    for source in ("photos", "more"):
+        assert "warning: public/copy.jpg is not a result" in anonymize(source=source)
+    copy(Path("photos/a.png"))
+    assert "public/copy.jpg: it shows real faces or boxes that a.png hides" in anonymize(code=3)
+    assert "public/copy.jpg: it looks like a.png except" in anonymize(source="more", user="second", code=3)
+
+
+def test_a_renamed_original_is_an_error_after_its_result_is_deleted(anonymize):
+    anonymize()
+    RESULT.unlink()
+    shutil.copy("photos/a.png", "public/a (1).png")
+    assert "public/a (1).png: it is an original" in anonymize(source="more", code=3)
+
+
+def test_a_caption_is_no_error_in_a_run_of_other_photographs(anonymize):
+    anonymize()
+    add_caption(RESULT)
+    assert "warning: public/a.png was changed" in anonymize(source="more", user="second")

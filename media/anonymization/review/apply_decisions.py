@@ -107,6 +107,22 @@ def recorded_faces(entry: ResultEntry) -> tuple[CoveredFace, ...]:
     return tuple(sorted(faces, key=lambda face: face.box))
 
 
+def with_dropped_faces(entry: ResultEntry, found: Findings) -> ResultEntry:
+    """Add to `entry` the faces in `found` that it does not list. Release 0.4.0 did not record those that were dropped."""
+    listed = (*entry.replaced, *entry.filled, *entry.kept, *entry.dropped)
+    matches = _pairs(_overlaps(listed, [face.box for face in (*found.faces, *found.suggestions)]))
+    unmatched = [box for at, box in enumerate(listed) if at not in matches]  # such as a very large cover
+    unlisted = (face.box for at, face in enumerate(found.faces) if at not in matches.values())
+    dropped = (box for box in unlisted if not has_middle_in(box, unmatched))
+    return replace(entry, dropped=tuple(sorted((*entry.dropped, *dropped))))
+
+
+def has_middle_in(box: Box, others: Sequence[Box]) -> bool:
+    """Return whether the middle of `box` lies in any of `others`."""
+    x, y = (box[0] + box[2]) / 2, (box[1] + box[3]) / 2
+    return any(left <= x <= right and top <= y <= bottom for left, top, right, bottom in others)
+
+
 def recovered_areas(entry: ResultEntry, found: Findings, default: Action) -> tuple[Area, ...]:
     """Rebuild the list of faces and boxes of an anonymised image, from its record `entry` and a new face search.
 

@@ -3,6 +3,8 @@
 The changed areas and their neighbours are drawn again on the original photograph. Only the regions of the
 changed areas are then copied into the earlier result. A neighbour that reaches into such a region gets the
 same face again from its seed, so no real pixel of it comes back and no seam appears.
+
+A lossy result would lose quality with every correction, so `before_encoding` first rebuilds it from the original.
 """
 
 from __future__ import annotations
@@ -11,10 +13,12 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+import cv2
 import numpy as np
 
 from ...pixels.full_depth_frame import OPAQUE
 from ..alignment import Array, Box, clipped, within
+from ..face_covers import SOFT_RIM
 from ..match_result_to_original import FACE_MARGIN
 from ..replacement import CoveredFace, Treatment
 from ..strip_metadata import BareImage
@@ -75,6 +79,38 @@ def redraw(
         for at, area in enumerate(areas)
     ]
     return _pasted(replace(original, rgb=rgb), kept, result, regions), new_areas
+
+
+def before_encoding(
+    original: BareImage, result: BareImage, areas: Sequence[Area], draw: Draw | None
+) -> BareImage:
+    """Return a lossy `result`, which shows `areas` and no other change, without the losses of its encoding.
+
+    An area that `draw` cannot repeat keeps the pixels of `result`, and so do all areas if `draw` is None.
+    """
+    image, kept = original, np.full(original.rgb.shape[:2], OPAQUE, np.uint8)
+    regions = {at: _widened(area.frame, FACE_MARGIN) for at, area in enumerate(areas) if area.outcome}
+    if draw and any(areas[at].is_repeatable for at in regions):
+        treatments = {at: item for at, area in enumerate(areas) if (item := area.treatment)}
+        drawn = replace(original, rgb=original.rgb.copy())
+        outcomes, kept = draw(drawn.rgb, list(treatments.values()))
+        repeated = [
+            regions.pop(at)
+            for at, outcome in zip(treatments, outcomes, strict=True)
+            if outcome and areas[at].is_repeatable and outcome == areas[at].outcome
+        ]
+        image = _pasted(drawn, kept, original, repeated)
+    rgb = _without_tint(result.rgb, image.rgb, [areas[at].frame for at in regions])
+    return _pasted(replace(original, rgb=rgb, alpha=result.alpha), kept, image, list(regions.values()))
+
+
+def _without_tint(encoded: Array, exact: Array, boxes: Sequence[Box]) -> Array:
+    """Undo the tint that an encoder's rounding has built up in `boxes`. It is measured in a band around them."""
+    mask = np.zeros(exact.shape[:2], np.uint8)
+    for margin, value in ((FACE_MARGIN, 1), (SOFT_RIM / 2, 0)):
+        for box in boxes:
+            within(mask, clipped(_widened(box, margin), mask))[:] = value
+    return cv2.add(encoded, np.rint(np.subtract(cv2.mean(exact, mask), cv2.mean(encoded, mask))))
 
 
 def _pasted(drawn: BareImage, kept: Array, result: BareImage, regions: Sequence[Box]) -> BareImage:

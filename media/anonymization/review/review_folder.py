@@ -115,12 +115,12 @@ class ReviewFolder:
 
         The tuple is empty if the details are missing or damaged.
         """
-        try:
-            content = json.loads(self._state_file(name).read_bytes())
-            versions = content["versions"] if content["format"] == STATE_FORMAT else ()
-            return tuple(map(ResultState.from_json, versions))
-        except (ExplainedError, FileNotFoundError, KeyError, TypeError, ValueError):
-            return ()
+        return _read_states(self._state_file(name))
+
+    def photograph_hashes(self) -> set[bytes]:
+        """Return the hashes of the originals in which something is hidden, also of those whose result is gone."""
+        newest = (state for file in self.path.glob("*.json") for state in _read_states(file)[:1])
+        return {bytes.fromhex(state.photograph_hash) for state in newest if state.entry.has_faces}
 
     def save_states(self, name: str, states: Sequence[ResultState]) -> None:
         """Save the details of how the latest versions of the output file `name` were made, newest first."""
@@ -130,6 +130,15 @@ class ReviewFolder:
 
     def _state_file(self, name: str) -> Path:
         return self.path / f"{sha256(os.fsencode(name)).hex()[:32]}.json"
+
+
+def _read_states(file: Path) -> tuple[ResultState, ...]:
+    try:
+        content = json.loads(file.read_bytes())
+        versions = content["versions"] if content["format"] == STATE_FORMAT else ()
+        return tuple(map(ResultState.from_json, versions))
+    except (ExplainedError, FileNotFoundError, KeyError, TypeError, ValueError):
+        return ()
 
 
 def _plain_name(name: str) -> str:

@@ -24,7 +24,9 @@ from facechain.media.anonymization.painter import shipped_painter
 from facechain.media.anonymization.review.decisions import FORMAT, decode_decisions
 from facechain.media.anonymization.review.review_folder import ReviewFolder
 from facechain.media.errors import ConfigError, FileRejected
+from facechain.media.marks.c2pa_reader import open_context, read_store
 from support import marking
+from support.output_folder import add_caption, add_exif, exif_with_thumbnail
 from support.photographs import DETECTOR, SKIN, drawn_faces, file_of, opened, scene
 
 
@@ -327,3 +329,89 @@ def test_a_doubtful_face_is_painted_only_if_a_decision_asks_for_it(folders):
     assert not any(face.is_replaced for face in folders.run(None, detector).faces)
     file = folders.run({"faces": [{"box": FIRST, "action": "replace"}]}, detector)
     assert [face.is_replaced for face in file.faces] == [True, False, False]
+
+
+def corner_boxes(count):
+    return {"boxes": [{"box": [10 * at, 0, 10 * at + 8, 8], "action": "fill"} for at in range(count)]}
+
+
+@pytest.mark.parametrize("form, is_old", [("WEBP", False), ("WEBP", True), ("AVIF", False)])
+def test_corrections_of_a_lossy_result_leave_no_trace_when_taken_back(tmp_path, form, is_old):
+    folders = Folders(tmp_path, "party", file_of(PAIR, form, quality=95))
+    folders.run(quality=60)
+    first, record = folders.result.read_bytes(), folders.out / "anonymization.json"
+    if is_old:
+        record.write_text(record.read_text().replace('"unedited": true, ', ""))
+    for count in (1, 2, 0):
+        folders.run(corner_boxes(count))
+    assert folders.result.read_bytes() == first
+
+
+def test_faces_whose_seeds_are_lost_stay_and_keep_their_colour(tmp_path):
+    folders = Folders(tmp_path, "party.avif", file_of(PAIR, "AVIF", quality=95))
+    folders.run(quality=60, replace=False)
+    before = folders.pixels().astype(int)
+    shutil.rmtree(folders.private)
+    for count in range(1, 7):
+        folders.run(corner_boxes(count))
+    assert np.abs(part(folders.pixels() - before, FIRST).mean(axis=(0, 1))).max() < 3
+
+
+@pytest.mark.parametrize("form", ["JPEG", "WEBP"])
+def test_what_a_person_painted_over_stays_through_later_corrections(tmp_path, form):
+    folders = Folders(tmp_path, "party", file_of(SCENE, form, quality=95))
+    folders.run(replace=False)
+    edited = folders.pixels()
+    part(edited, PLATE)[:] = 0
+    folders.result.write_bytes(file_of(edited, form, quality=95))
+    for count in (1, 2):
+        folders.run(corner_boxes(count))
+        assert part(folders.pixels(), PLATE).mean() < 10
+
+
+@pytest.mark.parametrize("form, was_marked", [("JPEG", False), ("PNG", False), ("JPEG", True)])
+def test_a_result_with_a_new_caption_is_signed_with_it(tmp_path, form, was_marked):
+    folders = Folders(tmp_path, "party", file_of(PAIR, form))
+    with marking.marker() as marker:
+        folders.run(replace=False, marker=marker if was_marked else None)
+        add_caption(folders.result)
+        file = folders.run(marker=marker)
+    data = folders.result.read_bytes()
+    assert (file.is_changed, folders.is_recorded(), b"Sports day" in data) == (False, True, True)
+    assert read_store(data, open_context()).state != "invalid"
+
+
+@pytest.mark.parametrize(
+    "change, reason",
+    [
+        (partial(add_caption, has_position=True), "added a GPS position"),
+        (lambda file: add_exif(file, exif_with_thumbnail(opened(file.read_bytes()))), "added a thumbnail"),
+        (
+            lambda file: file.write_bytes(file_of(np.array(opened(file.read_bytes())) | 1)),
+            "changed its pixels",
+        ),
+    ],
+)
+def test_a_result_with_other_changes_is_not_signed_and_the_error_says_why(folders, change, reason):
+    folders.run(replace=False)
+    change(folders.result)
+    with marking.marker() as marker:
+        (failure,) = folders.report(marker=marker).failed
+    assert (reason in str(failure.error), folders.is_recorded()) == (True, False)
+
+
+def test_a_captioned_result_takes_no_pixels_from_a_similar_photograph(tmp_path):
+    folders = Folders(tmp_path, "party.jpg", file_of(SCENE, "JPEG"))
+    folders.run(replace=False)
+    add_caption(folders.result)
+    other = SCENE.copy()
+    other[120:168, 30:66] = part(SCENE, FIRST)
+    folders.source.write_bytes(file_of(other, "JPEG"))
+    assert "is not the result of this image" in str(folders.report(corner_boxes(1)).failed[0].error)
+
+
+def test_no_pixel_hash_is_recorded_if_it_would_be_the_originals(folders):
+    folders.run(replace=False)
+    assert "pixel_hash" in folders.entry()
+    folders.run({"faces": [{"box": box, "action": "keep"} for box in (FIRST, SECOND, THIRD)]})
+    assert "pixel_hash" not in folders.entry()

@@ -1,0 +1,221 @@
+"""Searches an output folder for faces and boxes that were hidden, and that some file shows nevertheless.
+
+They can be in a changed result, in a thumbnail in its metadata, in a result of another format, or in a file that
+is no result. Images are decoded only if the folder has such a file. The photographs of the present run settle
+doubts; without its photograph, a doubtful file is reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from enum import IntEnum
+from itertools import islice
+from typing import Final
+
+import numpy as np
+
+from ...consensus.base.hashing import sha256
+from ..errors import FileRejected
+from ..files.image_finder import FoundImage
+from ..formats.identification import JPEG, format_of
+from ..metadata.embedded_images import embedded_images
+from ..pixels.frames import decoding, open_checked
+from ..pixels.limits import ImageRejected
+from .alignment import Array
+from .anonymize_review_and_mark import FinishedPhotograph, PhotographJob
+from .conversion.output_options import without_suffix
+from .match_result_to_original import has_recorded_pixels
+from .output_listings import RecordedFolder
+from .review.copy_comparison import CopyComparison, Scene, miniature, turned_gradients, without_bars
+from .review.folder_check import FolderCheck, RealFacesError
+from .review.review_folder import ReviewFolder
+from .review.twin_results import MissingCovers, missing_covers
+from .strip_metadata import BareImage, read_bare
+
+FACES_BACK: Final = "it was changed, and shows real faces or boxes that were hidden"
+FACES_UNKNOWN: Final = (
+    "it was changed and could not be compared with its photograph, so real faces may be back"
+)
+THUMBNAIL: Final = "its metadata has a thumbnail or preview that may show the real faces"
+ORIGINAL: Final = "it is an original photograph with real faces"
+MAKE_AGAIN: Final = "delete it, and run the command with its photograph to make it again with its covers"
+MOVE_OUT: Final = "move it out of the folder"
+DRAFT_SIZE: Final = (256, 256)
+"""For its miniature, a JPEG is decoded at no less than this size, which is much faster than in full."""
+
+
+class _Copy(IntEnum):
+    """How an image relates to a result of the same scene. If several results have it, the highest value counts."""
+
+    OTHER_COVERS = 0
+    DOUBTFUL = 1
+    SAME_COVERS = 2
+    ORIGINAL = 3
+
+
+class RealFaceSearch:
+    """Learns the photographs of one run, and then searches its output folder."""
+
+    def __init__(self, folder: RecordedFolder, review: ReviewFolder | None) -> None:
+        self._folder, self._review = folder, review
+        self._photographs: dict[str, FoundImage] = {}
+        """This run's photographs in which something is hidden, by the names of their results."""
+        self._originals: set[bytes] = set()
+        """The hashes of those photographs."""
+        self._edits: dict[bytes, bool] = {}
+        """For the hash of each changed result that was compared with its photograph, whether it shows what was hidden."""
+
+    def learn(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph) -> None:
+        """Note that `done` is the result of the photograph `image`."""
+        if done.entry.has_faces:
+            self._photographs[image.output_name] = image
+            self._originals.add(sha256(job.photograph))
+        if done.is_changed and job.earlier:
+            self._edits[sha256(job.earlier[0])] = done.shows_hidden
+
+    def errors(self, check: FolderCheck) -> Iterator[tuple[str, RealFacesError]]:
+        """Yield each changed result and other file that shows what was hidden, or cannot be shown not to."""
+        entries = self._folder.entries
+        results = {name for name, entry in entries.items() if entry.has_faces}
+        for name in check.changed:
+            if name in results and (problem := self._problem_of_changed(name)):
+                results.remove(name)
+                yield name, RealFacesError(problem, hint=MAKE_AGAIN)
+        if not check.other_files:
+            return
+        originals = self._originals | (self._review.photograph_hashes() if self._review else set())
+        recorded = {entry.file_hash for entry in (self._folder.deleted | entries).values()}
+        unknown = []
+        for name in check.other_files:
+            if (file_hash := self._folder.file_hash(name)) in originals:
+                yield name, RealFacesError(ORIGINAL, hint=MOVE_OUT)
+            elif file_hash not in recorded:
+                unknown.append(name)
+        yield from self._copies(unknown, results).items()
+
+    def twins(self) -> Iterator[MissingCovers]:
+        """Yield each result that shows what a result of the same photograph in another format hides."""
+        entries = self._folder.entries
+        for item in missing_covers(entries):
+            one, two = (_miniature_of(self._folder.content(name)) for name in (item.name, item.twin))
+            if one is not None and two is not None:
+                scene = Scene.of(one, entries[item.name], entries[item.twin])
+                if scene.find_in(turned_gradients(two)[None]):
+                    yield item
+
+    def _problem_of_changed(self, name: str) -> str | None:
+        data = self._folder.content(name)
+        shows_hidden = self._edits.get(sha256(data))
+        if shows_hidden:
+            return FACES_BACK
+        if not all(self._is_own_thumbnail(item, name) for item in embedded_images(data)):
+            return THUMBNAIL
+        if shows_hidden is None and not has_recorded_pixels(data, self._folder.entries[name]):
+            return FACES_UNKNOWN
+        return None
+
+    def _is_own_thumbnail(self, data: bytes, name: str) -> bool:
+        """Return whether an embedded image shows the result `name`, as one that an image editor adds does."""
+        image, result, original = _decoded(data), _decoded(self._folder.content(name)), self._original(name)
+        if image is None or result is None or original is None:
+            return False  # its faces are too small to be judged by the result alone
+        scene = Scene.of(miniature(result.rgb))
+        comparisons = [
+            CopyComparison(view, turn, result, self._folder.entries[name])
+            for view in (image, without_bars(image))
+            for turn in scene.find_in(turned_gradients(miniature(view.rgb))[None]).values()
+        ]
+        return bool(comparisons) and all(
+            item.is_nearer_to_result(original) and not item.shows_hidden(original) for item in comparisons
+        )
+
+    def _copies(self, names: Sequence[str], results: Collection[str]) -> dict[str, RealFacesError]:
+        """Return an error for each of the files `names` that has the photograph of a result without its covers."""
+        errors: dict[str, RealFacesError] = {}
+        for (name, number), turns in sorted(self._same_scenes(names, results).items()):
+            image = None if name in errors else next(islice(self._images_in(name), number, None), None)
+            if image is None:
+                continue
+            settled = {without_suffix(result) for result in turns if result in self._photographs}
+            copy, result = max(
+                (self._compare(image, turn, result), result)
+                for result, turn in turns.items()
+                if result in self._photographs or without_suffix(result) not in settled
+            )
+            subject = "a thumbnail or preview in it" if number else "it"
+            if copy is _Copy.ORIGINAL:
+                errors[name] = RealFacesError(
+                    f"{subject} shows real faces or boxes that {result} hides", hint=MOVE_OUT
+                )
+            elif copy is _Copy.DOUBTFUL:
+                errors[name] = RealFacesError(
+                    f"{subject} looks like {result} except in the hidden areas, so it may be the original with real faces",
+                    hint=f"{MOVE_OUT}, or run the command with that photograph to compare the two",
+                )
+        return errors
+
+    def _same_scenes(
+        self, names: Sequence[str], results: Collection[str]
+    ) -> dict[tuple[str, int], dict[str, int]]:
+        """Map each image, by its file and its number there, to the results with its scene and the turn that fits each."""
+        gradients = {
+            (name, number): turned_gradients(miniature(image.rgb))
+            for name in names
+            for number, image in enumerate(self._images_in(name))
+            if image is not None
+        }
+        keys, stacked = list(gradients), np.array(list(gradients.values()))
+        found: dict[tuple[str, int], dict[str, int]] = {}
+        for result in results if keys else ():
+            if scene := self._scene(result):
+                for at, turn in scene.find_in(stacked).items():
+                    found.setdefault(keys[at], {})[result] = turn
+        return found
+
+    def _images_in(self, name: str) -> Iterator[BareImage | None]:
+        """Yield a file's main image and then its embedded ones, with None for each that cannot be decoded."""
+        data = self._folder.content(name)
+        yield _decoded(data)
+        yield from (image and without_bars(image) for image in map(_decoded, embedded_images(data)))
+
+    def _scene(self, name: str) -> Scene | None:
+        """Return the scene of a result, or that of its photograph if nearly all of it is hidden."""
+        small = _miniature_of(self._folder.content(name))
+        if small is not None and (scene := Scene.of(small, self._folder.entries[name])).is_recognizable:
+            return scene
+        original = self._original(name)
+        return None if original is None else Scene.of(miniature(original.rgb))
+
+    def _compare(self, image: BareImage, turn: int, name: str) -> _Copy:
+        result, original = _decoded(self._folder.content(name)), self._original(name)
+        if result is None:
+            return _Copy.DOUBTFUL
+        comparison = CopyComparison(image, turn, result, self._folder.entries[name])
+        if original and comparison.shows_hidden(original):
+            return _Copy.ORIGINAL
+        if comparison.has_same_covers():
+            return _Copy.SAME_COVERS
+        return _Copy.OTHER_COVERS if original else _Copy.DOUBTFUL
+
+    def _original(self, name: str) -> BareImage | None:
+        with suppress(FileRejected):
+            if name in self._photographs:
+                return _decoded(self._photographs[name].read())
+        return None
+
+
+def _decoded(data: bytes) -> BareImage | None:
+    with suppress(ImageRejected):
+        return read_bare(data)
+    return None
+
+
+def _miniature_of(result: bytes) -> Array | None:
+    with suppress(ImageRejected), decoding():
+        if format_of(result) is not JPEG:
+            return miniature(read_bare(result).rgb)
+        image = open_checked(result)
+        image.draft("RGB", DRAFT_SIZE)
+        return miniature(np.asarray(image.convert("RGB")))
+    return None

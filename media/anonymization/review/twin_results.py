@@ -1,0 +1,65 @@
+"""Finds what one result shows although its *twin* hides it. Twins are results of one photograph in two formats.
+
+A new result gets the covers of its twins, but a later decision changes only the result that it names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import permutations
+from math import ceil
+
+from ..alignment import Box
+from ..anonymization_json import ResultEntry
+from ..conversion.output_options import scaled_box, without_suffix
+from ..replacement import Action
+from .apply_decisions import has_middle_in
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissingCovers:
+    """The areas that the result `name` shows and `twin` hides, in pixels of the former."""
+
+    name: str
+    twin: str
+    boxes: tuple[Box, ...]
+    is_against_decision: bool
+    """Whether a decision hid one of them in the twin, and none leaves it visible here."""
+
+    @property
+    def problem(self) -> str:
+        """A phrase that follows the result's name."""
+        return f"shows what {self.twin} hides, at {', '.join(str(list(box)) for box in self.boxes)}"
+
+
+def missing_covers(entries: Mapping[str, ResultEntry]) -> Iterator[MissingCovers]:
+    """Compare the entries whose names differ only in their suffix. The caller checks that they are one photograph."""
+    stems: dict[str, list[str]] = {}
+    for name in sorted(entries):
+        stems.setdefault(without_suffix(name), []).append(name)
+    for names in stems.values():
+        for name, twin in permutations(names, 2):
+            if shown := dict(_shown(entries[name], entries[twin])):
+                yield MissingCovers(
+                    name=name, twin=twin, boxes=tuple(shown), is_against_decision=any(shown.values())
+                )
+
+
+def _shown(entry: ResultEntry, twin: ResultEntry) -> Iterator[tuple[Box, bool]]:
+    """Yield each area that only `twin` hides, and whether that is against a decision."""
+    chosen, rounding = dict(twin.chosen), 2 * ceil(entry.width / twin.width)
+    for box in twin.hidden:
+        scaled = scaled_box(box, (twin.width, twin.height), (entry.width, entry.height))
+        if box in twin.boxes and chosen.get(box) != Action.REPLACE:
+            if not _is_within(scaled, entry.boxes, rounding):
+                yield scaled, True
+        elif not has_middle_in(scaled, entry.hidden):  # the size of a face's box depends on its cover
+            yield scaled, box in chosen and not has_middle_in(scaled, entry.kept + entry.dropped)
+
+
+def _is_within(box: Box, others: Sequence[Box], slack: int) -> bool:
+    return any(
+        max(left - box[0], top - box[1], box[2] - right, box[3] - bottom) <= slack
+        for left, top, right, bottom in others
+    )

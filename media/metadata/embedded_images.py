@@ -1,0 +1,62 @@
+"""Finds the images that a file carries beside its main one, such as thumbnails and a camera's previews.
+
+Makers store them in many places: EXIF, maker notes, Photoshop's resources, XMP, C2PA manifests and trailers.
+Nearly all are plain JPEG or PNG files, so they are found by their signatures.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from ..pixels.frames import decoding, open_checked
+from ..pixels.limits import ImageRejected
+from .blocks import MetadataKind, find_blocks
+from .tiff import Tiff
+
+CANDIDATES_MAX: Final = 32
+"""Most signatures that are tried in one file. A video can have one for each frame."""
+STRIP_OFFSETS: Final = 273
+
+_SIGNATURES: Final = (re.compile(rb"\xff\xd8\xff[\xc0-\xc4\xdb-\xef\xfe]"), re.compile(rb"\x89PNG\r\n\x1a\n"))
+_IN_BASE64: Final = re.compile(rb"(?:/9j/|iVBORw0K)[A-Za-z0-9+/]+={0,2}")
+_LINE_BREAK: Final = re.compile(rb"&#\w+;|\s")
+
+
+def embedded_images(data: bytes) -> Iterator[bytes]:
+    """Yield each image inside a file of any kind. Only its header is checked, and other bytes may follow its end."""
+    for candidate in islice(_candidates(data), CANDIDATES_MAX):
+        try:
+            with decoding():
+                open_checked(candidate)
+        except ImageRejected:
+            continue  # compressed data can contain a signature by chance
+        yield candidate
+
+
+def _candidates(data: bytes) -> Iterator[bytes]:
+    yield from _from_signatures(data)
+    for block in find_blocks(data):
+        if block.content not in data:  # it was compressed
+            yield from _from_signatures(block.content)
+        if block.kind is not MetadataKind.EXIF:
+            for match in _IN_BASE64.finditer(_LINE_BREAK.sub(b"", block.content)):
+                with suppress(ValueError):
+                    yield base64.b64decode(match[0])
+        elif tiff := Tiff.of(block.content):
+            yield from _later_pages(tiff)
+
+
+def _from_signatures(data: bytes) -> Iterator[bytes]:
+    return (data[match.start() :] for signature in _SIGNATURES for match in signature.finditer(data, 1))
+
+
+def _later_pages(tiff: Tiff) -> Iterator[bytes]:
+    """Yield each uncompressed thumbnail, as a TIFF file that begins with it."""
+    for page in islice(tiff.pages(), 1, None):
+        if STRIP_OFFSETS in page.fields:
+            yield tiff.data[: tiff.word_bytes] + tiff.word(page.at) + tiff.data[2 * tiff.word_bytes :]
