@@ -19,8 +19,8 @@ from ...consensus.base.hashing import sha256
 from ..errors import TargetExistsError
 from ..formats.identification import JPEG
 from ..marks.manifest_parser import find_store
-from ..metadata.embedded_images import embedded_images
 from ..metadata.exif import has_position
+from ..pixels.embedded_images import embedded_images
 from ..pixels.frames import decoding, open_checked
 from .alignment import Array, Box
 from .anonymization_json import AnonymizationMethod, ResultEntry

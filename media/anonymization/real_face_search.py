@@ -19,7 +19,7 @@ from ...consensus.base.hashing import sha256
 from ..errors import FileRejected
 from ..files.image_finder import FoundImage
 from ..formats.identification import JPEG, format_of
-from ..metadata.embedded_images import embedded_images
+from ..pixels.embedded_images import embedded_images
 from ..pixels.frames import decoding, open_checked
 from ..pixels.limits import ImageRejected
 from .alignment import Array

@@ -13,10 +13,10 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from ..pixels.frames import decoding, open_checked
-from ..pixels.limits import ImageRejected
-from .blocks import MetadataKind, find_blocks
-from .tiff import Tiff
+from ..metadata.blocks import MetadataKind, find_blocks
+from ..metadata.tiff import Tiff
+from .frames import decoding, open_checked
+from .limits import ImageRejected
 
 CANDIDATES_MAX: Final = 32
 """Most signatures that are tried in one file. A video can have one for each frame."""

@@ -5,7 +5,7 @@ import base64
 import pytest
 from PIL import Image, PngImagePlugin
 
-from facechain.media.metadata.embedded_images import embedded_images
+from facechain.media.pixels.embedded_images import embedded_images
 from support.output_folder import exif_with_thumbnail
 from support.photographs import file_of, opened
 
