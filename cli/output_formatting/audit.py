@@ -398,7 +398,7 @@ def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]
     if claim is not None:
         words = {
             TrustAnchorKind.LINKS: "the administrators' checkpoints",
-            TrustAnchorKind.HEADERS: "your own headers",
+            TrustAnchorKind.HEADERS: "block headers that you have checked",
             TrustAnchorKind.BLOCK: "your own node",
             None: "none",
         }

@@ -510,9 +510,12 @@ def _report(
         "device": batch.device,
     }
     labels = {"batch": "folder", "filter": "release filter"}
+    shown = result | {"withheld": batch.withheld or None}
+    if batch.next_first is not None:
+        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"
     lines = facts(
         (labels.get(name, name.replace("_", " ")), text)
-        for name, text in result.items()
+        for name, text in shown.items()
         if text is not None and (has_watermarks or name != "without_watermark")
     )
     if receipt is not None:

@@ -423,7 +423,7 @@ def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):
         say("no node mines, so the height stays 0; add --mine to make the first node mine")
-    say("use it from another terminal with:")
+    say("point a terminal's commands at it with:")
     say(
         f"  export FACECHAIN_API={network.nodes[0].url} FACECHAIN_DATA_DIR={shlex.quote(str(record.wallet.root))}"
     )

@@ -27,7 +27,7 @@ def produce(generator: str | Path, images: int) -> dict[str, float]:
     with tempfile.TemporaryDirectory(prefix="facechain-batch-") as place:
         command = facechain_command(
             *("produce", "--generator", str(generator), "--count", str(images), "--seed", "bench"),
-            *("--out", f"{place}/batch", "--store", f"{place}/store", "--device", "cpu", "--no-submit"),
+            *("--out", f"{place}/batch", "--data-dir", f"{place}/data", "--device", "cpu", "--no-submit"),
         )
         process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
         _, status, usage = os.wait4(process.pid, 0)

@@ -64,7 +64,7 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     assert page.startswith("VERIFIED: registered as AI-generated\n")
     for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
         assert text in page
-    assert "your own headers" in page
+    assert "block headers that you have checked" in page
     elsewhere = ("--data-dir", str(tmp_path / "elsewhere"))
     assert run(["audit", str(path / "images" / "00000002.png"), *elsewhere]) == 8
     page = report(capsys)
