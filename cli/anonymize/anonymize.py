@@ -197,6 +197,8 @@ def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
         stand_ins = open_stand_ins(path, detector, on_progress=progress)
     skipped = "".join(f"; {count:,} skipped ({reason})" for reason, count in stand_ins.skipped.items())
     say(f"Using {len(stand_ins):,} stand-ins{skipped}")
+    for warning in stand_ins.warnings:
+        say(f"warning: {warning}")
     return stand_ins
 
 

@@ -26,6 +26,7 @@ from ..anonymization_json import STAND_INS_MAX, stand_ins_digest
 from ..crop_geometry_and_attributes import (
     AGE,
     AGE_GROUPS,
+    CONTEXT,
     DETAIL,
     MARGIN,
     PADDED_SIDE,
@@ -65,6 +66,8 @@ YAW_MAX: Final = 3
 
 Beyond that, the outline of the face is not found reliably.
 """
+MISSING_SHARE_MAX: Final = 0.2
+"""A portrait is cropped too tightly if more than this share of the face and its surroundings lies outside the image."""
 SAME_AGE_MIN: Final = 4
 """If at least this many suitable portraits are in the real face's age group, one of those replaces the face.
 
@@ -104,6 +107,8 @@ class Portrait:
     outline: Array
     detail: float
     """The portrait's resolution, as a multiple of the resolution of an aligned 64 x 64 face crop."""
+    is_tight: bool = False
+    """Whether the image ends so close to the face that its repeated edge pixels can show in a result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +143,11 @@ class StandIns:
     """A set of generated portraits, from `open_stand_ins`. Several threads may share it."""
 
     def __init__(
-        self, portraits: Sequence[Portrait], file_hashes: Sequence[bytes], skipped: Counter[str]
+        self,
+        portraits: Sequence[Portrait],
+        file_hashes: Sequence[bytes],
+        skipped: Counter[str],
+        warnings: Sequence[str] = (),
     ) -> None:
         self._portraits = tuple(portraits)
         self._values: dict[str, Array] = {}
@@ -151,6 +160,8 @@ class StandIns:
         """
         self.skipped = dict(skipped)
         """The number of images that are not in use, for each reason."""
+        self.warnings = tuple(warnings)
+        """Messages about portraits that are in use, but will look bad."""
 
     def __len__(self) -> int:
         return len(self._portraits)
@@ -204,6 +215,7 @@ def open_stand_ins(
     portraits: dict[bytes, Portrait] = {}
     signatures: list[Array] = []
     skipped: Counter[str] = Counter()
+    tight: list[str] = []
     with open_images(path, follow_links=True) as images:
         if len(images) > STAND_INS_MAX:
             raise ConfigError(
@@ -227,13 +239,25 @@ def open_stand_ins(
             else:
                 portraits[sha256(data)] = portrait
                 signatures.append(_signatures(portrait))
+                if portrait.is_tight:
+                    tight.append(image.name)
     if len(portraits) < DIFFERENT_FACES_MIN:
         reasons = "".join(f"; {reason}: {count:,}" for reason, count in skipped.items())
         raise ConfigError(
             f"stand-ins need at least {DIFFERENT_FACES_MIN} different faces, but {path} has {len(portraits)} usable ones{reasons}",
             hint="add generated portraits, each with one large face",
         )
-    return StandIns(list(portraits.values()), list(portraits), skipped)
+    return StandIns(list(portraits.values()), list(portraits), skipped, _tight_warnings(tight))
+
+
+def _tight_warnings(names: Sequence[str]) -> list[str]:
+    if not names:
+        return []
+    which = (
+        f"{len(names):,} stand-ins, such as {names[0]}, are" if names[1:] else f"the stand-in {names[0]} is"
+    )
+    advice = "Use portraits that show the whole head; those of the generator 'portraits' do not."
+    return [f"{which} cropped too tightly, which leaves seams and streaks in new faces. {advice}"]
 
 
 def _read_portrait(image: Array, detector: Detector) -> Portrait | str:
@@ -267,7 +291,16 @@ def _read_portrait(image: Array, detector: Detector) -> Portrait | str:
         crop=crop,
         outline=outline,
         detail=min(placement.scale, STORED_DETAIL),
+        is_tight=_missing_share(placement, image) > MISSING_SHARE_MAX,
     )
+
+
+def _missing_share(placement: Placement, image: Array) -> float:
+    """Return the share of a face and its surroundings that lies beyond the edges of its image."""
+    rows, columns = np.mgrid[CONTEXT]
+    points = placement.padded(MARGIN).to_image(columns + 1j * rows)
+    x, y = points.real, points.imag
+    return float(np.mean((x < 0) | (y < 0) | (x >= image.shape[1]) | (y >= image.shape[0])))
 
 
 def _remaining_tilt(crop: Array) -> float:

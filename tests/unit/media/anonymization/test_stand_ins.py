@@ -2,14 +2,17 @@
 
 import hashlib
 import shutil
+from types import SimpleNamespace
 
 import cv2
 import numpy as np
 import pytest
 
 from facechain.media.anonymization import ALIGNED, anonymize_files, anonymize_image, open_stand_ins
+from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.media.anonymization.crop_geometry_and_attributes import VALUES
+from facechain.media.anonymization.detection import Face
 from facechain.media.anonymization.stand_ins import portraits
 from facechain.media.errors import ConfigError
 from support.photographs import file_of, opened
@@ -35,7 +38,7 @@ def test_a_zip_archive_gives_the_same_set_as_its_folder(tmp_path):
     folder = write_portraits(tmp_path / "portraits")
     stand_ins = open_stand_ins(shutil.make_archive(str(folder), "zip", folder), ALIGNED)
     hashes = sorted(hashlib.sha256(file.read_bytes()).digest() for file in folder.iterdir())
-    assert (len(stand_ins), stand_ins.skipped) == (20, {})
+    assert (len(stand_ins), stand_ins.skipped, stand_ins.warnings) == (20, {}, ())
     assert stand_ins.digest == made_stand_ins().digest == hashlib.sha256(b"".join(hashes)).hexdigest()
 
 
@@ -56,6 +59,18 @@ def test_copies_and_unusable_portraits_do_not_count_towards_twenty(tmp_path):
         open_stand_ins(folder, ALIGNED)
     for count in ("near-duplicate: 3", "face too small: 1", "over the face: 2", "unreadable: 1"):
         assert count in str(caught.value)
+
+
+def test_tightly_cropped_portraits_are_used_with_a_warning(tmp_path):
+    folder = write_portraits(tmp_path / "portraits", 18)
+    for number in (18, 19):
+        (folder / f"{number}.png").write_bytes(file_of(portrait(number)[80:, 40:216]))
+    tight = Face(box=(0, 0, 176, 176), placement=Placement(origin=-38.5 - 78.5j, step=4))
+    detector = SimpleNamespace(find=lambda image: [tight] if len(image) == 176 else ALIGNED.find(image))
+    stand_ins = open_stand_ins(folder, detector)
+    (warning,) = stand_ins.warnings
+    assert len(stand_ins) == 20
+    assert warning.startswith(f"2 stand-ins, such as {folder / '18.png'}, are cropped too tightly")
 
 
 @pytest.mark.parametrize("degrees", [-8, 10])
