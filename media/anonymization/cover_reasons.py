@@ -19,6 +19,7 @@ class FillReason(StrEnum):
     MALFORMED = "malformed"
     REQUESTED = "requested"
     PANORAMA = "panorama"
+    UNCERTAIN_AGE = "uncertain-age"
 
 
 _EXPLANATIONS: Final[dict[str, str]] = {
@@ -30,6 +31,7 @@ _EXPLANATIONS: Final[dict[str, str]] = {
     FillReason.MALFORMED: "the new face did not look like an upright face in the right place",
     FillReason.REQUESTED: "as requested",
     FillReason.PANORAMA: "the panorama's projection splits or bends the face",
+    FillReason.UNCERTAIN_AGE: "could be a child or an adult; choose the age in a review",
 }
 
 

@@ -93,6 +93,9 @@ class ModelV1:
             values[TONE] = measure_tone(crop)
         return np.asarray(np.round(np.clip(values, _LOWEST, _HIGHEST) / _STEP) * _STEP, dtype=np.float32)
 
+    def estimate_ages(self, crop: Crops) -> Floats:
+        return np.array([self._estimate(view)[AGE] for view in (crop, crop[:, ::-1])])
+
     def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
         values, result = values.copy(), surroundings.copy()
         for column, factor in EMPHASIS.items():

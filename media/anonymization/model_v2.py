@@ -15,6 +15,7 @@ import numpy as np
 
 from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .crop_geometry_and_attributes import (
+    AGE,
     CONTEXT,
     DETAIL,
     DETAILED_FACE,
@@ -71,14 +72,14 @@ class ModelV2:
         self._probe, self._painter = OnnxNetwork(probe), OnnxNetwork(painter)
 
     def describe(self, crop: Crops, *, blind: bool) -> Floats:
-        face = (padded_without_face(crop[None], self.mask) if blind else padded(crop[None]))[:, *FACE]
-        plain, flipped = (
-            read_estimates(self._probe(faces=to_planes(view))) for view in (face, face[:, :, ::-1])
-        )
-        values: Floats = np.mean([plain, mirrored(flipped)], axis=0)
+        shown = padded_without_face(crop[None], self.mask) if blind else padded(crop[None])
+        values: Floats = self._estimates(shown).mean(axis=0, keepdims=True)
         if not blind:
             values[:, TONE] = measure_tone(crop[None], values[:, YAW])
         return np.asarray(rounded(values)[0])
+
+    def estimate_ages(self, crop: Crops) -> Floats:
+        return self._estimates(padded(crop[None]))[:, AGE]
 
     def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
         background, skin = surroundings.copy(), values[SKIN] + SKIN_OFFSET
@@ -104,6 +105,14 @@ class ModelV2:
 
     def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
         return draw_backdrop(values, rng)
+
+    def _estimates(self, shown: Crops) -> Floats:
+        """Return two estimates (2, 10) of the face in one padded crop. The second is made from its mirror image."""
+        face = shown[:, *FACE]
+        plain, flipped = (
+            read_estimates(self._probe(faces=to_planes(view))) for view in (face, face[:, :, ::-1])
+        )
+        return np.vstack((plain, mirrored(flipped)))
 
 
 def _without_halo(face: Floats, background: Crops, skin: float) -> Floats:

@@ -46,6 +46,10 @@ class PaintingModel(Protocol):
         """
         ...
 
+    def estimate_ages(self, crop: Crops) -> Floats:
+        """Return the unrounded age of a face and that of its mirror image, on the scale of `AGE_GROUPS`."""
+        ...
+
     def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
         """Paint a random face with the attributes `values` into `surroundings`, a padded crop without its face.
 
@@ -89,7 +93,7 @@ class FacePainter:
         """Return the crops with each face replaced by a synthetic one. Pixels outside the face are unchanged.
 
         With `blind`, the new face's attributes are guessed from the surroundings instead of from the real
-        face.
+        face. Nothing is checked, so an adult can get a child's face: `anonymize_image` guards against that.
         """
         return self.paint(crops, self.describe(crops, blind=blind), rng=rng)
 

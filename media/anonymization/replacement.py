@@ -6,6 +6,7 @@ image resampled for the painting network. Resampling therefore cannot carry in a
 of a neighbouring one.
 
 If a new face fails the checks in the module `new_face_checks`, the area gets a cover instead (see `face_covers`).
+So does a face that could be a child's or an adult's (see `age_checks`).
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
+from .age_checks import AGE_RAISES, asks_for_child, is_age_in_doubt, looks_like_child
 from .alignment import Array, Box, Placement, clipped, union, within
 from .background_fill import filler
 from .cover_reasons import FillReason
@@ -99,7 +101,7 @@ class Treatment:
     seed: int | None = None
     """The same seed paints the same new face again. Choose it at random, and do not publish it."""
     age: str | None = None
-    """The age group of the new face, one of `AGES`. By default it is estimated."""
+    """The age group of the new face, one of `AGES`. By default it is estimated, and in doubt the face is covered."""
     sex: str | None = None
     """The apparent sex of the new face, one of `SEXES`. By default it is estimated."""
 
@@ -145,9 +147,12 @@ class _Patch:
         outside = (~mask).astype(np.uint8)
         distance = wide.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
-        whole = union(face.box, _erased_box(box, weight))
+        whole, size = union(face.box, _erased_box(box, weight)), _oval_size(face, cover)
+        if whole[2] - whole[0] >= image.shape[1] or whole[3] - whole[1] >= image.shape[0]:
+            # An oval is open towards each edge that its box touches, so this one would blot out a close crop.
+            whole, size = _erased_box(box, weight), OVAL_SIZE
         erased = np.argwhere(weight == 1)[:, ::-1] + box[:2]
-        size = max(_oval_size(face, cover), oval_size_around(whole, erased))
+        size = max(size, oval_size_around(whole, erased))
         fallback = CoverArea.of(image, whole, cover, is_oval=True, size=size)
         return cls(aligned=placement, placement=wide, box=box, weight=weight, fallback=fallback)
 
@@ -200,15 +205,18 @@ class _FaceMaker:
         plain = filled_with(FILL)
         if values is None:
             values = self.painter.describe(plain[None, *CROP], blind=True)[0]
+            if asks_for_child(values) and _needs_sure_age(wanted, self.painter):  # a guess is never sure
+                return FillReason.UNCERTAIN_AGE
         values = values.copy()
         values[AGE] = AGES.get(wanted.age or "", values[AGE])
         values[MALE] = SEXES.get(wanted.sex or "", values[MALE])
         crop = _in_colours_of(plain, filled_with(values[SKIN]))
-        if getattr(self.painter.paint, "__func__", None) is not FacePainter.paint:
+        if _has_own_paint(self.painter):
             return self.paint_as_subclass(crop, values, rng), False
-        if (stand_in := self.from_stand_in(patch, crop, values, rng)) is not None:
+        is_minor = asks_for_child(values) or wanted.age == "teenager"  # many estimated teenagers are adults
+        if (stand_in := self.from_stand_in(patch, crop, values, rng, is_minor=is_minor)) is not None:
             return stand_in, True
-        new = self.paint(patch, crop, values, rng)
+        new = self.paint(patch, crop, values, rng, is_minor=is_minor)
         return new if isinstance(new, FillReason) else (new, False)
 
     def paint_as_subclass(self, surroundings: Array, values: Array, rng: np.random.Generator) -> Array:
@@ -219,7 +227,7 @@ class _FaceMaker:
         return np.where(mask[..., None], new, surroundings)
 
     def from_stand_in(
-        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator
+        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator, *, is_minor: bool
     ) -> Array | None:
         """Return a crop in which the erased face is replaced with that of a randomly chosen generated portrait.
 
@@ -235,12 +243,13 @@ class _FaceMaker:
         drawn = self.stand_ins.draw(values, self.painter, rng)
         for stand_in in islice((item for item in drawn if not is_blurred(int(item.portrait.detail))), DRAWS):
             crop = _in_colours_of(surroundings, stand_in.fit(painted, values, self.painter.model.mask))
-            if not (self.network and find_flaw(crop, self.network)):
+            suits_age = is_minor or not looks_like_child(self.painter.model, crop)
+            if suits_age and not (self.network and find_flaw(crop, self.network)):
                 return crop
         return None
 
     def paint(
-        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator
+        self, patch: _Patch, surroundings: Array, values: Array, rng: np.random.Generator, *, is_minor: bool
     ) -> Array | FillReason:
         """Paint a new face into the crop `surroundings`, and return the first attempt that passes the quality checks.
 
@@ -250,8 +259,8 @@ class _FaceMaker:
         if self.network and looks_blurred(self.image, self.kept, patch.placement):
             return FillReason.TOO_LARGE
         for _ in range(DRAWS):
-            crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, values, rng))
-            flaw = find_flaw(crop, self.network) if self.network else None
+            crop, flaw = self.paint_old_enough(surroundings, values, rng, is_minor=is_minor)
+            flaw = flaw or (find_flaw(crop, self.network) if self.network else None)
             if flaw is None:
                 break
         if (
@@ -260,6 +269,21 @@ class _FaceMaker:
             small = cv2.resize(crop, (PADDED_SIDE, PADDED_SIDE), interpolation=cv2.INTER_AREA)
             crop = np.where(self.painter.model.mask[..., None], small, surroundings)
         return flaw or crop
+
+    def paint_old_enough(
+        self, surroundings: Array, values: Array, rng: np.random.Generator, *, is_minor: bool
+    ) -> tuple[Array, FillReason | None]:
+        """Paint a face. Unless the person `is_minor`, paint older ones for as long as it looks like a child's.
+
+        Return the last crop, with the reason to reject it if it still looks so.
+        """
+        older = values.copy()
+        for added in AGE_RAISES:
+            older[AGE] = values[AGE] + added
+            crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, older, rng))
+            if is_minor or not looks_like_child(self.painter.model, crop):
+                return crop, None
+        return crop, FillReason.UNCERTAIN_AGE
 
 
 def replace_faces(
@@ -316,11 +340,13 @@ def apply_treatments(
             patches[number] = _Patch.of(face, placement, painter.model.mask, image, cover)
         else:
             covers[number] = _cover_area(image, face, cover), face.fill_reason
-    values = {}
-    if steer:
-        values = {
-            at: painter.describe(patch.aligned.cut(image, SIDE)[None])[0] for at, patch in patches.items()
-        }
+    crops = {number: patch.aligned.cut(image, SIDE) for number, patch in patches.items() if steer}
+    values = {number: painter.describe(crop[None])[0] for number, crop in crops.items()}
+    for number, crop in crops.items():
+        if _needs_sure_age(treatments[number], painter) and is_age_in_doubt(
+            painter.model, crop, values[number]
+        ):
+            covers[number] = patches.pop(number).fallback, FillReason.UNCERTAIN_AGE
 
     kept, areas = np.full(image.shape[:2], 255, np.uint8), [area for area, _ in covers.values()]
     for area in areas:
@@ -339,6 +365,15 @@ def apply_treatments(
         else:
             accepted.append((number, patch, *new))
     return _draw(image, kept, covers, accepted, len(treatments)), kept
+
+
+def _has_own_paint(painter: FacePainter) -> bool:
+    return getattr(painter.paint, "__func__", None) is not FacePainter.paint
+
+
+def _needs_sure_age(wanted: Treatment, painter: FacePainter) -> bool:
+    """Return whether the estimated age decides the new face: no age was chosen, and the model paints it."""
+    return wanted.age not in AGES and not _has_own_paint(painter)
 
 
 def _draw(

@@ -188,7 +188,8 @@ class ReviewSession:
         states = self.folder.states(name)
         if states:
             return _doubts(states[0])
-        return entry.fill_reasons.count(FillReason.UNCERTAIN) + len(entry.all_warnings)
+        doubtful = (FillReason.UNCERTAIN, FillReason.UNCERTAIN_AGE)
+        return sum(reason in doubtful for reason in entry.fill_reasons) + len(entry.all_warnings)
 
     def _urgency(self, name: str) -> tuple[bool, bool, int, str]:
         summary = self._summary(name)
@@ -213,9 +214,11 @@ def _doubts(state: ResultState) -> int:
 
 
 def _is_doubtful(area: Area) -> bool:
-    is_unconfirmed = area.outcome is not None and area.outcome.fill_reason == FillReason.UNCERTAIN
+    reason = area.outcome and area.outcome.fill_reason
+    if reason == FillReason.UNCERTAIN_AGE:  # also after a decision for a new face that names no age
+        return True
     return area.decision is None and (
-        area.kind is AreaKind.SUGGESTION or is_unconfirmed or area.face.is_doubtful
+        area.kind is AreaKind.SUGGESTION or reason == FillReason.UNCERTAIN or area.face.is_doubtful
     )
 
 

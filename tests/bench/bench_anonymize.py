@@ -16,7 +16,7 @@ from pathlib import Path
 
 import cv2
 import torch
-from anonymize import celeba, covers, detection, fairface, portraits, sheets, speed
+from anonymize import ages, celeba, covers, detection, fairface, portraits, sheets, speed
 from anonymize.figures import check_goals
 from threadpoolctl import threadpool_limits
 
@@ -28,6 +28,7 @@ PARTS = {
     "covers": (covers, "portraits", "the London set"),
     "detection": (detection, "labelled", "photographs with boxes.json"),
     "fairface": (fairface, "fairface", "FairFace"),
+    "ages": (ages, "fairface", "FairFace"),
     "sheets": (sheets, "sheets", "a folder to write into"),
     "speed": (speed, "photos", "a folder of photographs"),
 }
@@ -49,6 +50,7 @@ INPUTS = {
 SIZES = {
     "runs": (3, "runs whose identification is averaged"),
     "faces": (1200, "faces of FairFace that are replaced; as many others stay real"),
+    "age_faces": (11000, "most faces of FairFace in the part ages"),
     "frechet_faces": (500, "faces on each side of the Fréchet distance"),
     "judge_faces": (6000, "real faces that the judges of age and sex learn from"),
     "timed_photos": (60, "photographs that the commands are timed on"),

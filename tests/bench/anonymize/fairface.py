@@ -40,6 +40,11 @@ def fit_judges(options):
     return child, KernelClassifier(rows, labels(faces, "male"))
 
 
+def open_judges(options):
+    key = (options.fairface.resolve(), options.judge_faces)
+    return cached(options, "fairface-judges", key, lambda: fit_judges(options))
+
+
 def kept_by_group(judges, faces, is_replaced, before, after):
     """Return what the judges see before and after replacement: for everyone, by age group and by FairFace's race groups."""
     ages, races = labels(faces, "first_age"), labels(faces, "race")
@@ -165,9 +170,8 @@ def frechet(options, faces, others, painter, results):
 
 
 def measure(options, painter):
-    data = options.fairface.resolve()
-    key = (data, options.validation, options.faces)
-    judges = cached(options, "fairface-judges", (data, options.judge_faces), lambda: fit_judges(options))
+    key = (options.fairface.resolve(), options.validation, options.faces)
+    judges = open_judges(options)
     unseen = from_plain(
         cached(options, "fairface", key, lambda: to_plain(unseen_faces(options, 2 * options.faces)))
     )

@@ -65,6 +65,9 @@ def _goals(figures):
                 "at most",
                 limit,
             )
+    for name, groups in figures.get("ages", {}).get("requested", {}).items():
+        rate = 1000 * groups["adults"]["child"] / max(groups["adults"]["faces"], 1)
+        yield f"FairFace, {name}, adults in 1,000 who are painted as children", rate, "at most", 1
     if fairface := figures.get("fairface"):
         everyone, learning = fairface["all"], fairface["learning"]
         yield "FairFace, still children", everyone["still_children"], "at least", 70

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 
+from facechain.media.anonymization import replacement
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import CROP
 from facechain.media.anonymization.detection import Face
@@ -57,7 +58,9 @@ def replaced(image, faces, painter, *, steer, stand_ins=None):
 
 @pytest.mark.parametrize("steer", [False, True])
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_the_result_depends_on_the_faces_only_through_the_steering_values(layout, steer):
+def test_the_result_depends_on_the_faces_only_through_the_steering_values(layout, steer, monkeypatch):
+    # A face also decides whether it is covered for its age. Hold that fixed, like the steering values.
+    monkeypatch.setattr(replacement, "is_age_in_doubt", lambda *_: False)
     painter, faces, image = Watched(), LAYOUTS[layout], scene(300, 260)
     first, _, kept = replaced(image, faces, painter, steer=steer)
     other = np.where(kept[..., None], image, np.random.default_rng(2).integers(0, 256, image.shape, np.uint8))
