@@ -36,7 +36,11 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
         "warnings": report.warnings,
     }
     new = [file for file in report.files if not file.is_from_earlier_run]
-    lines = [f"{file.result}: {_outcome(file)}" for file in sorted(new, key=lambda file: not file.faces)]
+    undecided = {location_of(out) / item.name: item.undecided for item in report.folder.visible}
+    lines = [
+        f"{file.result}: {_outcome(file, undecided.get(file.result, 0))}"
+        for file in sorted(new, key=lambda file: not file.faces)
+    ]
     if earlier := sum(file.is_from_earlier_run and not file.is_changed for file in report.files):
         lines.insert(0, f"{counted(earlier, 'image')} already finished by an earlier run")
     emit(content, as_json=as_json, lines=lines)
@@ -67,7 +71,7 @@ def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
     printed = {file.result for file in report.files if not file.is_from_earlier_run}
     for item in folder.visible:
         if out / item.name not in printed:
-            say(f"note: {out / item.name}: {', '.join(_visible(item.kept, item.dropped))}")
+            say(f"note: {out / item.name}: {', '.join(_visible(item.kept, item.dropped, item.undecided))}")
     for warning in report.warnings:
         say(f"warning: {warning}")
     for name, problem in folder.problems():
@@ -120,7 +124,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
     }
 
 
-def _outcome(file: AnonymizedFile) -> str:
+def _outcome(file: AnonymizedFile, undecided: int) -> str:
     from ...media.anonymization.cover_reasons import explain_fills
 
     replaced = sum(face.is_replaced for face in file.faces)
@@ -130,12 +134,13 @@ def _outcome(file: AnonymizedFile) -> str:
     phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
     if file.boxes:
         phrases.append(f"{counted(len(file.boxes), 'rectangle')} covered")
-    return ", ".join(phrases + _visible(len(file.kept), len(file.dropped))) or "no face found"
+    return ", ".join(phrases + _visible(len(file.kept), len(file.dropped), undecided)) or "no face found"
 
 
-def _visible(kept: int, dropped: int) -> list[str]:
+def _visible(kept: int, dropped: int, undecided: int) -> list[str]:
+    cause = "dropped or missed under an earlier release," if undecided else "dropped"
     phrases = [f"{counted(kept, 'real face')} kept"] if kept else []
-    return phrases + ([f"{counted(dropped, 'detection')} dropped and left visible"] if dropped else [])
+    return phrases + ([f"{counted(dropped, 'detection')} {cause} and left visible"] if dropped else [])
 
 
 def counted(count: int, noun: str) -> str:

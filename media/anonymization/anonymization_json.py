@@ -95,7 +95,9 @@ class ResultEntry:
     warnings: tuple[str, ...] = ()
     """Warnings that a real face may still be visible in the anonymised image, one sentence each."""
     dropped: tuple[Box, ...] = ()
-    """The boxes of the detections that stay visible because a person declared them to be no face."""
+    """The boxes of the detections that stay visible: those that a person declared to be no face, and `undecided`."""
+    undecided: tuple[Box, ...] = ()
+    """The detections that an earlier release left visible without a record. They were either dropped or missed."""
     chosen: tuple[tuple[Box, str], ...] = ()
     """Those of the hidden boxes that a decision asked for, each with its action. A result that is made again keeps them."""
     uncovered: tuple[Box, ...] = ()
@@ -107,8 +109,10 @@ class ResultEntry:
     quality: int | None = None
     """The quality that was asked for, at which corrections are encoded too."""
     pixel_hash: bytes | None = None
-    """A hash of the result's pixels, which new metadata does not change. None if nothing is hidden, since it could
-    then be the original's."""
+    """A hash of the result's pixels, which new metadata does not change. It is not the ledger's pixel hash.
+
+    None if nothing is hidden, since it could then be the original's.
+    """
     is_unedited: bool | None = None
     """Whether it is certain that no correction has taken over another program's changes to the pixels.
 
@@ -132,10 +136,16 @@ class ResultEntry:
 
     @property
     def all_warnings(self) -> tuple[str, ...]:
-        """The `warnings`, and one that names the covers in `uncovered`."""
-        places = ", ".join(str(list(box)) for box in self.uncovered)
-        removed = f"A decisions file removed what an earlier decision had hidden at {places}. Check the image again."
-        return (*self.warnings, removed) if self.uncovered else self.warnings
+        """The `warnings`, and those that name the boxes in `uncovered` and `undecided`."""
+        reasons = {
+            "A decisions file removed what an earlier decision had hidden": self.uncovered,
+            "What was dropped or missed under an earlier release may be a real face": self.undecided,
+        }
+        return self.warnings + tuple(
+            f"{reason} at {', '.join(str(list(box)) for box in boxes)}. Check the image again."
+            for reason, boxes in reasons.items()
+            if boxes
+        )
 
     @property
     def has_faces(self) -> bool:
@@ -178,13 +188,14 @@ class ResultEntry:
             "boxes": self.boxes,
             "kept": self.kept,
             "dropped": self.dropped,
+            "undecided": self.undecided,
             "chosen": [{"box": box, "action": action} for box, action in self.chosen],
             "uncovered": self.uncovered,
             "uncovered_by": self.uncovered_by,
             "reduced": self.is_reduced,
             "quality": self.quality,
             "warnings": self.warnings,
-            "pixel_hash": self.pixel_hash and self.pixel_hash.hex(),
+            "pixels_sha256": self.pixel_hash and self.pixel_hash.hex(),
         }
         return {
             "sha256": self.file_hash.hex(),
@@ -336,12 +347,13 @@ def _entry(item: Any, default: AnonymizationMethod) -> ResultEntry:
         is_checked=item.get("checked") is True,
         warnings=tuple(map(str, item.get("warnings", ()))),
         dropped=dropped,
+        undecided=tuple(map(_box, item.get("undecided", ()))),
         chosen=tuple((_box(choice["box"]), _hiding(choice["action"])) for choice in item.get("chosen", ())),
         uncovered=uncovered,
         uncovered_by=str(item.get("uncovered_by", "")),
         is_reduced=item.get("reduced") is True,
         quality=int(item["quality"]) if "quality" in item else None,
-        pixel_hash=_digest(item["pixel_hash"]) if "pixel_hash" in item else None,
+        pixel_hash=_digest(item["pixels_sha256"]) if "pixels_sha256" in item else None,
         is_unedited=None if unedited is None else unedited is True,
     )
 

@@ -46,7 +46,7 @@ from .review.apply_decisions import (
     entry_with,
     fitted,
     recovered_areas,
-    with_dropped_faces,
+    with_unlisted_faces,
 )
 from .review.decisions import Decision, PhotographDecisions
 from .review.earlier_covers import (
@@ -75,6 +75,7 @@ OTHER_FORMAT: Final = (
 METADATA_SIGNED: Final = (
     "It was signed with the metadata that another program has added. Check that it names nobody."
 )
+EDITS_KEPT: Final = "Another program had changed it. Whatever that covered stays covered, even a face that is listed as visible."
 MARK_LOST: Final = "The correction removed its C2PA manifest. Run the command again with --mark."
 
 
@@ -190,6 +191,7 @@ def draw_photograph(job: PhotographJob, anonymizer: Anonymizer) -> FinishedPhoto
     if not job.accepts_edits:
         areas = with_defaults_recorded(areas, [*decided, *_once_visible(job, state)], anonymizer.cover)
     data, state = _corrected(job, data, state, areas, anonymizer)
+    notes += _edit_notes(job, state.entry)
     is_checked = state.entry.is_checked
     if decisions is not None:
         seen = {None, state.unmarked_hash, state.entry.file_hash.hex()}
@@ -371,6 +373,14 @@ def _inheritance_notes(job: PhotographJob, state: ResultState) -> tuple[str, ...
     return (HIDDEN_AGAIN,) if _once_visible(job, state) else ()
 
 
+def _edit_notes(job: PhotographJob, entry: ResultEntry) -> tuple[str, ...]:
+    """Return a note if this correction took over another program's changes, which may cover a kept face."""
+    if job.earlier is None or entry.is_unedited or not (entry.kept or entry.dropped):
+        return ()
+    is_corrected = entry.file_hash != job.earlier[1].file_hash
+    return (EDITS_KEPT,) if is_corrected and not has_recorded_pixels(*job.earlier) else ()
+
+
 def _is_for_photograph(
     decisions: PhotographDecisions, state: ResultState, versions: Sequence[ResultState]
 ) -> bool:
@@ -388,6 +398,8 @@ def _decided(
     decided = decided_areas(areas, _fitted(decisions, state, job.photograph), (entry.width, entry.height))
     if job.accepts_edits or decisions.digest != entry.uncovered_by:
         entry = replace(entry, uncovered=(), uncovered_by="")
+    if decisions.is_checked or not job.accepts_edits:  # the page sends back drops that nobody has looked at
+        entry = replace(entry, undecided=())
     if not job.accepts_edits and (removed := removed_covers(areas, decided)):
         entry = replace(entry, uncovered=removed, uncovered_by=decisions.digest)
     return decided, replace(state, entry=entry)
@@ -443,7 +455,7 @@ def _earlier_state(
     found = None
     if entry.is_unedited is None:
         found = _search_again(job.photograph, result, entry, anonymizer.detector)
-        entry = with_dropped_faces(entry, found)
+        entry = with_unlisted_faces(entry, found)
     if job.decisions is None and not job.needs_state and not lacks_mark:
         entry = _completed(entry, result)
         other = _other_options(entry, None, anonymizer)

@@ -50,12 +50,18 @@ figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 <h1>Contact sheet</h1>
 """
 _INSTRUCTIONS: Final = """<p><b>Look for faces without a frame: they were missed, and are real.</b> A green frame shows a new face, a dashed orange
-one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was dropped. Click an image to enlarge it, and again for its full
+one a cover, a dotted violet one a real face that was kept on purpose, and a grey one a detection that was left visible. Click an image to enlarge it, and again for its full
 size. To correct a result, run the command again with <code>--review</code>. Most browsers cannot show TIFF and HEIC: open those in an image viewer.</p>
 """
 
 
-_TITLES: Final = ("No face found", "Real faces kept", "Detections dropped", "Faces replaced", "Faces covered")
+_TITLES: Final = (
+    "No face found",
+    "Real faces kept",
+    "Detections left visible",
+    "Faces replaced",
+    "Faces covered",
+)
 
 UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<section>\n"
 """The HTML heading under which `facechain anonymize` appends each image to the contact sheet while it runs.
@@ -130,7 +136,8 @@ def _remarks(entry: ResultEntry) -> Iterator[str]:
     if entry.kept:
         yield f"<b>{len(entry.kept):,} real face{'' if len(entry.kept) == 1 else 's'} kept</b>"
     if entry.dropped:
-        yield f"<b>{len(entry.dropped):,} detection{'' if len(entry.dropped) == 1 else 's'} dropped</b>"
+        cause = "dropped or missed" if entry.undecided else "dropped"
+        yield f"<b>{len(entry.dropped):,} detection{'' if len(entry.dropped) == 1 else 's'} {cause}</b>"
     if entry.is_checked:
         yield "checked by a person"
 

@@ -212,7 +212,12 @@ class RecordedFolder(ResultFolder):
             changed=tuple(changed),
             other_files=tuple(sorted(name for name in others if name not in LISTINGS)),
             visible=tuple(
-                VisibleFaces(name=name, kept=len(entry.kept), dropped=len(entry.dropped))
+                VisibleFaces(
+                    name=name,
+                    kept=len(entry.kept),
+                    dropped=len(entry.dropped),
+                    undecided=len(entry.undecided),
+                )
                 for name, entry in self.entries.items()
                 if entry.kept or entry.dropped
             ),

@@ -65,6 +65,8 @@ class RealFaceSearch:
         """The hashes of those photographs."""
         self._edits: dict[bytes, bool] = {}
         """For the hash of each changed result that was compared with its photograph, whether it shows what was hidden."""
+        self._are_twins: dict[tuple[bytes | None, bytes | None], bool] = {}
+        """For the hashes of two results, whether they show one photograph. The review page asks again and again."""
 
     def learn(self, image: FoundImage, job: PhotographJob, done: FinishedPhotograph) -> None:
         """Note that `done` is the result of the photograph `image`."""
@@ -82,12 +84,13 @@ class RealFaceSearch:
             if name in results and (problem := self._problem_of_changed(name)):
                 results.remove(name)
                 yield name, RealFacesError(problem, hint=MAKE_AGAIN)
-        if not check.other_files:
+        others = [*check.other_files, *(name for name in check.changed if not entries[name].has_faces)]
+        if not others:
             return
         originals = self._originals | (self._review.photograph_hashes() if self._review else set())
         recorded = {entry.file_hash for entry in (self._folder.deleted | entries).values()}
         unknown = []
-        for name in check.other_files:
+        for name in others:
             if (file_hash := self._folder.file_hash(name)) in originals:
                 yield name, RealFacesError(ORIGINAL, hint=MOVE_OUT)
             elif file_hash not in recorded:
@@ -96,13 +99,19 @@ class RealFaceSearch:
 
     def twins(self) -> Iterator[MissingCovers]:
         """Yield each result that shows what a result of the same photograph in another format hides."""
-        entries = self._folder.entries
-        for item in missing_covers(entries):
-            one, two = (_miniature_of(self._folder.content(name)) for name in (item.name, item.twin))
-            if one is not None and two is not None:
-                scene = Scene.of(one, entries[item.name], entries[item.twin])
-                if scene.find_in(turned_gradients(two)[None]):
-                    yield item
+        for item in missing_covers(self._folder.entries):
+            key = self._folder.file_hash(item.name), self._folder.file_hash(item.twin)
+            if key not in self._are_twins:
+                self._are_twins[key] = self._have_one_scene(item.name, item.twin)
+            if self._are_twins[key]:
+                yield item
+
+    def _have_one_scene(self, *names: str) -> bool:
+        one, two = (_miniature_of(self._folder.content(name)) for name in names)
+        if one is None or two is None:
+            return False
+        scene = Scene.of(one, *(self._folder.entries[name] for name in names))
+        return bool(scene.find_in(turned_gradients(two)[None]))
 
     def _problem_of_changed(self, name: str) -> str | None:
         data = self._folder.content(name)
@@ -174,10 +183,18 @@ class RealFaceSearch:
         return found
 
     def _images_in(self, name: str) -> Iterator[BareImage | None]:
-        """Yield a file's main image and then its embedded ones, with None for each that cannot be decoded."""
+        """Yield a file's main image and then its embedded ones, with None for each that cannot be decoded.
+
+        A result in which nothing is hidden may show its own photograph, so only its other images count.
+        """
         data = self._folder.content(name)
-        yield _decoded(data)
-        yield from (image and without_bars(image) for image in map(_decoded, embedded_images(data)))
+        embedded = (image and without_bars(image) for image in map(_decoded, embedded_images(data)))
+        if name in self._folder.entries:
+            yield None
+            yield from (image for image in embedded if image and not _has_scene_of(image, data))
+        else:
+            yield _decoded(data)
+            yield from embedded
 
     def _scene(self, name: str) -> Scene | None:
         """Return the scene of a result, or that of its photograph if nearly all of it is hidden."""
@@ -209,6 +226,11 @@ def _decoded(data: bytes) -> BareImage | None:
     with suppress(ImageRejected):
         return read_bare(data)
     return None
+
+
+def _has_scene_of(image: BareImage, result: bytes) -> bool:
+    small = _miniature_of(result)
+    return small is not None and bool(Scene.of(small).find_in(turned_gradients(miniature(image.rgb))[None]))
 
 
 def _miniature_of(result: bytes) -> Array | None:

@@ -14,13 +14,15 @@ from itertools import islice
 from typing import Final
 
 from ..metadata.blocks import MetadataKind, find_blocks
-from ..metadata.tiff import Tiff
+from ..metadata.tiff import TYPE_BYTES, Tiff
 from .frames import decoding, open_checked
 from .limits import ImageRejected
 
 CANDIDATES_MAX: Final = 32
 """Most signatures that are tried in one file. A video can have one for each frame."""
 STRIP_OFFSETS: Final = 273
+TILE_OFFSETS: Final = 324
+JPEG_TABLES: Final = 347
 
 _SIGNATURES: Final = (re.compile(rb"\xff\xd8\xff[\xc0-\xc4\xdb-\xef\xfe]"), re.compile(rb"\x89PNG\r\n\x1a\n"))
 _IN_BASE64: Final = re.compile(rb"(?:/9j/|iVBORw0K)[A-Za-z0-9+/]+={0,2}")
@@ -52,7 +54,18 @@ def _candidates(data: bytes) -> Iterator[bytes]:
 
 
 def _from_signatures(data: bytes) -> Iterator[bytes]:
-    return (data[match.start() :] for signature in _SIGNATURES for match in signature.finditer(data, 1))
+    own = set(_main_image_offsets(data))
+    starts = (match.start() for signature in _SIGNATURES for match in signature.finditer(data, 1))
+    return (data[start:] for start in starts if start not in own)
+
+
+def _main_image_offsets(data: bytes) -> Iterator[int]:
+    """Yield the offsets of the tables and parts of a JPEG-compressed TIFF page, which look like JPEG files."""
+    if (tiff := Tiff.of(data)) and (page := next(tiff.pages(), None)) and JPEG_TABLES in page.fields:
+        yield page.fields[JPEG_TABLES].start
+        for field in filter(None, map(page.fields.get, (STRIP_OFFSETS, TILE_OFFSETS))):
+            size = TYPE_BYTES[field.type]
+            yield from (tiff.number(at, size) for at in range(field.start, field.end, size))
 
 
 def _later_pages(tiff: Tiff) -> Iterator[bytes]:

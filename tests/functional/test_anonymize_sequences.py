@@ -293,3 +293,23 @@ def test_a_caption_is_no_error_in_a_run_of_other_photographs(anonymize):
     anonymize()
     add_caption(RESULT)
     assert "warning: public/a.png was changed" in anonymize(source="more", user="second")
+
+
+@pytest.mark.parametrize("box, code", [([35, 77, 96, 99], 0), ([5, 77, 135, 99], 3)])
+def test_a_cover_drawn_by_hand_in_both_formats_is_an_error_only_if_much_is_missing(anonymize, box, code):
+    anonymize("--no-replace", decided=COVER_TAG)
+    decided = {"boxes": [{"box": box, "action": "fill"}]}
+    text = anonymize("--no-replace", "--format", "jpeg", name="a.jpg", decided=decided, code=code)
+    assert "shows what a.jpg hides" in text
+
+
+def test_a_result_without_faces_is_searched_for_other_photographs(anonymize):
+    empty, result = np.tile(np.arange(140, dtype=np.uint8)[:, None], (100, 1, 3)), Path("public/c.png")
+    write_photograph(Path("photos/c.png"), empty)
+    anonymize("--no-replace")
+    add_exif(result, exif_with_thumbnail(empty))
+    assert "warning: public/c.png was changed" in anonymize()
+    add_exif(result, exif_with_thumbnail(PHOTO))
+    assert "public/c.png: a thumbnail or preview in it shows real faces" in anonymize(code=3)
+    shutil.copy("photos/a.png", result)
+    assert "public/c.png: it is an original" in anonymize(source="more", code=3)

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 from facechain.media.anonymization import anonymize_files
+from facechain.media.anonymization.anonymize_review_and_mark import EDITS_KEPT
 from facechain.media.anonymization.review.review_folder import review_folder_for
 from support.output_folder import (
     COVER_TAG,
@@ -34,6 +35,10 @@ def shows_tag(file, name):
     return np.abs(difference[TAG[1] : TAG[3], TAG[0] : TAG[2]]).mean() < 20
 
 
+def visible_faces(file):
+    return {at for at, box in enumerate(FACES) if any(shows(file, box, image) for image in PHOTOS.values())}
+
+
 class Desk:
     """Two people who work on one output folder, and what they have been told about it."""
 
@@ -41,6 +46,8 @@ class Desk:
         self.root, self.out, self.random = root, root / "out", random.Random(seed)
         self.allowed = {name: set() for name in PHOTOS}
         """The faces that the decisions about each result, as it now exists, leave visible."""
+        self.painted_over = {name: set() for name in PHOTOS}
+        """Those of them that a change from outside has covered. A correction must not bring them back."""
         self.tagged = set()
         """The results whose tag was covered."""
         self.copies = []
@@ -51,7 +58,8 @@ class Desk:
 
     def run(self, name, entry=None):
         if not (self.out / name).exists():
-            self.allowed[name] = set()
+            self.allowed[name], self.painted_over[name] = set(), set()
+        covered = {at for at in self.allowed[name] if at not in visible_faces(self.out / name)}
         report = anonymize_files(
             self.root / "photos" / name,
             self.out,
@@ -64,6 +72,10 @@ class Desk:
             self.allowed[name] = {
                 FACES.index(item["box"]) for item in entry["faces"] if item["action"] != "fill"
             }
+            if not report.files[0].is_changed:
+                covered &= self.allowed[name]
+                assert covered <= self.painted_over[name] or EDITS_KEPT in report.files[0].notes
+                self.painted_over[name] = covered
             if "boxes" in entry:
                 self.tagged.add(name)
             elif name in self.tagged:
@@ -87,18 +99,14 @@ class Desk:
         folder, errors = report.folder, {item.source for item in report.failed}
         told = {item.name: item.kept + item.dropped for item in folder.visible}
         for file in self.out.glob("*.png"):
-            visible = {
-                at
-                for at, box in enumerate(FACES)
-                if any(shows(file, box, image) for image in PHOTOS.values())
-            }
+            visible = visible_faces(file)
             if file.name not in PHOTOS or file.name in folder.other_files:
                 assert file.name in folder.other_files
             elif file.name in folder.changed:
                 assert visible <= self.allowed[file.name] or str(file) in errors
             else:
-                assert visible <= self.allowed[file.name]
-                assert len(visible) == told.get(file.name, 0)
+                assert visible == self.allowed[file.name] - self.painted_over[file.name]
+                assert len(self.allowed[file.name]) == told.get(file.name, 0)
                 assert file.name not in self.tagged or not shows(file, TAG, PHOTOS[file.name])
         for name in PHOTOS.keys() - folder.other_files:
             if (self.out / name).exists():
@@ -160,7 +168,7 @@ class Desk:
         self.out = self.out.rename(self.root / ("final" if self.out.name == "out" else "out"))
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", [*range(8), 17, 24, 34])  # the last three cover a kept face from outside
 def test_a_detected_face_is_visible_only_where_the_report_says_so(tmp_path, seed):
     desk = Desk(tmp_path, seed)
     changes = (

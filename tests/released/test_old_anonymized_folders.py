@@ -15,6 +15,7 @@ import tarfile
 import numpy as np
 import pytest
 
+from facechain.cli.anonymize.report import print_report
 from facechain.media.anonymization import anonymize_files
 from released.records import RELEASES
 from support.output_folder import FACES, TAG, photograph, shows, write_decisions
@@ -76,3 +77,12 @@ def test_a_dropped_face_is_named_and_can_be_hidden_again(run, tmp_path, action, 
 def test_what_was_painted_over_does_not_come_back_from_the_original(run):
     for action in ("fill", "mosaic"):
         assert pixels(run("edited", action, "review"))[TAG[1] : TAG[3], TAG[0] : TAG[2]].mean() < 10
+
+
+def test_an_unrecorded_detection_is_in_doubt_until_a_decision_drops_it(run, tmp_path, capsys):
+    out = tmp_path / "dropped/public"
+    for action, is_in_doubt in ((None, True), (None, True), ("drop", False), (None, False)):
+        print_report(run("dropped", action), out, as_json=False)
+        for text in (capsys.readouterr().err, (out / "contact-sheet.html").read_text()):
+            assert "1 detection dropped" in text
+            assert ("detection dropped or missed" in text, "may be a real face" in text) == (is_in_doubt,) * 2

@@ -107,14 +107,14 @@ def recorded_faces(entry: ResultEntry) -> tuple[CoveredFace, ...]:
     return tuple(sorted(faces, key=lambda face: face.box))
 
 
-def with_dropped_faces(entry: ResultEntry, found: Findings) -> ResultEntry:
+def with_unlisted_faces(entry: ResultEntry, found: Findings) -> ResultEntry:
     """Add to `entry` the faces in `found` that it does not list. Release 0.4.0 did not record those that were dropped."""
     listed = (*entry.replaced, *entry.filled, *entry.kept, *entry.dropped)
     matches = _pairs(_overlaps(listed, [face.box for face in (*found.faces, *found.suggestions)]))
     unmatched = [box for at, box in enumerate(listed) if at not in matches]  # such as a very large cover
     unlisted = (face.box for at, face in enumerate(found.faces) if at not in matches.values())
-    dropped = (box for box in unlisted if not has_middle_in(box, unmatched))
-    return replace(entry, dropped=tuple(sorted((*entry.dropped, *dropped))))
+    undecided = tuple(sorted(box for box in unlisted if not has_middle_in(box, unmatched)))
+    return replace(entry, dropped=tuple(sorted(entry.dropped + undecided)), undecided=undecided)
 
 
 def has_middle_in(box: Box, others: Sequence[Box]) -> bool:
@@ -209,6 +209,7 @@ def entry_with(entry: ResultEntry, areas: Sequence[Area]) -> ResultEntry:
     """Return a copy of an image's entry in `anonymization.json` that lists the faces and boxes in `areas`."""
     hidden = sorted(((area.outcome, area.kind) for area in areas if area.outcome), key=lambda x: x[0].box)
     covers = [(face, kind is AreaKind.BOX) for face, kind in hidden if not face.is_replaced]
+    dropped = sorted(area.face.box for area in areas if area.kind is AreaKind.FACE and not area.action)
     return replace(
         entry,
         replaced=tuple(face.box for face, _ in hidden if face.is_replaced),
@@ -217,9 +218,8 @@ def entry_with(entry: ResultEntry, areas: Sequence[Area]) -> ResultEntry:
         fill_reasons=tuple(face.fill_reason or "" for face, is_box in covers if not is_box),
         boxes=tuple(face.box for face, is_box in covers if is_box),
         kept=tuple(sorted(area.face.box for area in areas if area.action is Action.KEEP)),
-        dropped=tuple(
-            sorted(area.face.box for area in areas if area.kind is AreaKind.FACE and not area.action)
-        ),
+        dropped=tuple(dropped),
+        undecided=tuple(box for box in dropped if has_middle_in(box, entry.undecided)),
         chosen=tuple(
             sorted((area.frame, area.decision.action) for area in areas if area.decision and area.outcome)
         ),

@@ -14,12 +14,14 @@ class RealFacesError(ExplainedError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VisibleFaces:
-    """The detected faces that a result shows because a person decided so."""
+    """The detected faces that a result shows."""
 
     name: str
     kept: int
     dropped: int
-    """The number of detections that were declared to be no face."""
+    """The number of detections that were declared to be no face, including the `undecided` ones."""
+    undecided: int = 0
+    """The number that were either dropped or missed under an earlier release, which did not record which."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

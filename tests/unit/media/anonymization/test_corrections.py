@@ -412,6 +412,6 @@ def test_a_captioned_result_takes_no_pixels_from_a_similar_photograph(tmp_path):
 
 def test_no_pixel_hash_is_recorded_if_it_would_be_the_originals(folders):
     folders.run(replace=False)
-    assert "pixel_hash" in folders.entry()
+    assert "pixels_sha256" in folders.entry()
     folders.run({"faces": [{"box": box, "action": "keep"} for box in (FIRST, SECOND, THIRD)]})
-    assert "pixel_hash" not in folders.entry()
+    assert "pixels_sha256" not in folders.entry()

@@ -31,3 +31,8 @@ def test_a_thumbnail_is_found(place):
 
 def test_a_signature_alone_is_no_image():
     assert list(embedded_images(file_of(MAIN, "JPEG", comment=b"/9j/a") + b"\xff\xd8\xff\xe0 chance")) == []
+
+
+def test_the_strips_of_a_tiff_with_jpeg_compression_are_no_thumbnails():
+    data = file_of(Image.new("RGB", (400, 300)), "TIFF", compression="jpeg")
+    assert [opened(item).size for item in embedded_images(data + file_of(SMALL, "JPEG"))] == [SMALL.size]
