@@ -507,7 +507,13 @@ def _corrected(
             _aligned(area, original, anonymizer) if at in changed else area for at, area in enumerate(areas)
         ]
         image, areas = redraw(
-            original, shown, areas, changed=changed, refreshed=refreshed, draw=anonymizer.draw
+            original,
+            shown,
+            areas,
+            changed=changed,
+            refreshed=refreshed,
+            draw=anonymizer.draw,
+            trusts_seeds=is_unedited,
         )
         result = image.encode(keep_credit=state.keeps_credit or anonymizer.keep_credit)
         entry = replace(

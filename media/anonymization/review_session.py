@@ -70,9 +70,11 @@ class ReviewSession:
         return self._run.report(files, report.failed)
 
     def folder_problems(self) -> list[str]:
-        """Return a sentence for each file in the output folder that is no result, or is a changed one."""
+        """Return a sentence for each file in the output folder that is no result, has changed or lacks a cover."""
         with self._lock:
-            return [f"{name} {problem}." for name, problem in self._run.folder.check().problems()]
+            problems = list(self._run.folder.check().problems())
+            problems += ((twin.name, twin.problem) for twin in self._run.real_faces.twins())
+            return [f"{name} {problem}." for name, problem in problems]
 
     def overview(self) -> list[dict[str, Any]]:
         """Return the name of each photograph, whether it is checked, and why it needs attention, as JSON values."""

@@ -42,6 +42,7 @@ def redraw(
     changed: Collection[int],
     refreshed: Collection[int],
     draw: Draw,
+    trusts_seeds: bool = True,
 ) -> tuple[BareImage, list[Area]]:
     """Draw some faces or covers of the anonymised image `result` again, after a reviewer's corrections.
 
@@ -50,6 +51,9 @@ def redraw(
 
     `changed` and `refreshed` are indices of the areas to draw again. For those only in `refreshed`, the
     pixels around the bounding box stay, since a person may have painted over something there.
+
+    A seed of an earlier release may now give another face. Without `trusts_seeds`, a neighbouring new face is
+    therefore refreshed whole, so that parts of two faces are never joined.
     """
     tight, changed = set(refreshed) - set(changed), {*changed, *refreshed}
     while True:
@@ -71,9 +75,12 @@ def redraw(
             for at in touched - changed
             if areas[at].outcome and not (areas[at].is_repeatable and outcomes.get(at) == areas[at].outcome)
         }
-        if not disturbed:
+        others = () if trusts_seeds else touched - changed - disturbed
+        unsure = {at for at in others if (outcome := areas[at].outcome) and outcome.is_replaced}
+        if not (disturbed or unsure):
             break
-        changed |= disturbed
+        changed |= disturbed | unsure
+        tight |= unsure
     new_areas = [
         replace(area, outcome=outcomes.get(at), is_repeatable=True) if at in changed else area
         for at, area in enumerate(areas)

@@ -7,7 +7,8 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from support.photographs import file_of, opened, scene
+from facechain.media.anonymization import anonymize_files
+from support.photographs import DETECTOR, file_of, opened, scene
 from support.review import reviewing
 
 SCENE = scene(200, 130, (30, 40, 48))
@@ -101,3 +102,15 @@ async def test_files_that_change_during_the_review_are_named_and_not_checked_uns
     assert "was deleted" in (await view_of(client))["error"]
     source.unlink()
     assert str(source) in (await view_of(client))["error"]
+
+
+async def test_the_banner_names_another_format_that_lacks_a_new_cover(tmp_path):
+    (tmp_path / "photos").mkdir()
+    (tmp_path / "photos" / "party.png").write_bytes(file_of(SCENE))
+    anonymize_files(tmp_path / "photos", tmp_path / "out", DETECTOR, file_format="webp")
+    async with reviewing(tmp_path) as server, aiohttp.ClientSession(server.url) as client:
+        assert await (await client.get("folder")).json() == []
+        await put(client, await view_of(client), COVER)
+        assert await (await client.get("folder")).json() == [
+            "party.webp shows what party.png hides, at [120, 90, 180, 120]."
+        ]

@@ -59,3 +59,12 @@ def test_the_pixels_around_a_refreshed_area_stay():
     expected = image_of(EARLIER).rgb
     within(expected, FIRST)[:] = NEW
     assert np.array_equal(image.rgb, expected)
+
+
+def test_a_neighbour_whose_seed_may_give_another_face_is_refreshed_whole():
+    areas = list(map(area_at, (FIRST, NEIGHBOUR, FAR)))
+    image, _ = redraw(
+        image_of(REAL), image_of(EARLIER), areas, changed=[0], refreshed=[], draw=draw, trusts_seeds=False
+    )
+    assert (within(image.rgb, NEIGHBOUR) == NEW).all()
+    assert (image.rgb[:, NEIGHBOUR[2] :] == EARLIER).all()
