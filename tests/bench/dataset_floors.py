@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 CONNECTIONS = 8
+IMAGES_PER_CALL = 2  # as in the audit
 GENERATOR = Path(__file__).parents[2] / "gan/assets/portraits/generator.onnx"
 
 
@@ -46,7 +47,7 @@ def download(url, folder):
 
 
 def generate(count):
-    """Run the generator on random codes, with one image at a time on each core, and discard the images."""
+    """Run the generator on random codes, on all cores, and discard the images."""
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
     import numpy as np
     import onnxruntime
@@ -59,12 +60,9 @@ def generate(count):
     def run(values):
         session.run(None, {code.name: values})
 
+    shape = int(count) // IMAGES_PER_CALL, IMAGES_PER_CALL, code.shape[1]
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        list(
-            pool.map(
-                run, np.random.default_rng(0).standard_normal((int(count), 1, code.shape[1]), np.float32)
-            )
-        )
+        list(pool.map(run, np.random.default_rng(0).standard_normal(shape, np.float32)))
 
 
 if __name__ == "__main__":
