@@ -12,7 +12,7 @@ that consists mostly of a repeated pattern. Both are then reported as different 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, product
 from typing import Final
 
@@ -95,6 +95,17 @@ def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement
                 yield placement
 
 
+def refined_placement(
+    image: WorkingCopy, reference: WorkingCopy, placement: Placement, sides: Iterable[int]
+) -> Placement | None:
+    """Refine a rough alignment at each of `sides`, which are keys of `REFINING_SIDES`. Return None if that fails."""
+    for side in sides:
+        if (better := _refined(image, reference, placement, side)) is None:
+            return None
+        placement = better
+    return placement
+
+
 def with_perspective(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Placement | None:
     """Refine an affine alignment of two images so that it allows for slight perspective. Return None if that fails."""
     for side, steps in PERSPECTIVE_SIDES.items():
@@ -138,7 +149,7 @@ def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, s
     """
     if not _is_plausible(placement, image, reference):
         return None
-    grid = SharedGrid(image.luma, reference.luma, placement, side)
+    grid = SharedGrid(image.luma, reference.luma, placement, side, visible=image.visible)
     for _ in range(REFINING_SIDES[side]):
         overlay = grid.overlay(placement)
         if overlay.shared.sum() < SHARED_PIXELS_MIN:

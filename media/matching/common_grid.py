@@ -37,6 +37,8 @@ class WorkingCopy:
 
     rgb: Array
     luma: Array
+    visible: Array | None = None
+    """Has 0 at the pixels that are not compared, such as the corners of a round avatar, and 1 elsewhere."""
 
     @classmethod
     def of(cls, pixels: Pixels) -> Self:
@@ -125,6 +127,7 @@ class SharedGrid:
         side_max: int,
         *,
         resize: Callable[[Array, int, int], Array] = resized_to,
+        visible: Array | None = None,
     ) -> None:
         image_size, size = np.array(image.shape[1::-1]), np.array(reference.shape[1::-1])
         spans = extent(placement, image_size)
@@ -135,6 +138,9 @@ class SharedGrid:
         steps = np.linalg.norm(placement[:2, :2] * image_size[:, None] / (width, height), axis=1)
         across, down = np.rint(image_size / np.maximum(1.0, steps)).astype(int).tolist()
         self._image = resize(image, across, down).astype(np.float32)
+        self._visible: Array = np.ones(self._image.shape[:2], np.float32)
+        if visible is not None:
+            self._visible = resized_to(visible.astype(np.float32), across, down)
 
     def overlay(self, placement: Placement) -> AlignedImages:
         """Shift, scale and rotate the checked image so that it lies over the reference image, and return the two.
@@ -149,6 +155,5 @@ class SharedGrid:
         image = warp(
             self._image, matrix, size, flags=cv2.INTER_CUBIC | inverse, borderMode=cv2.BORDER_REPLICATE
         )
-        ones = np.ones(self._image.shape[:2], np.float32)
-        covered = warp(ones, matrix, size, flags=cv2.INTER_LINEAR | inverse)
+        covered = warp(self._visible, matrix, size, flags=cv2.INTER_LINEAR | inverse)
         return AlignedImages(image=image, reference=self._reference, shared=covered > 0.8)

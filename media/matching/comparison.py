@@ -51,6 +51,8 @@ AGREEING_SHARE_MIN: Final = 0.25
 REGIONS_MAX: Final = 16
 FRAMED_SHARE_MAX: Final = 0.7
 """An answer mentions the frame or page around a copy if the copy covers at most this fraction of the image."""
+FRAMED_SHARE_MIN: Final = 0.05
+"""A page is no copy of an image that covers less than this fraction of it, such as an avatar. It contains it."""
 
 
 class ComparisonOutcome(StrEnum):
@@ -118,7 +120,7 @@ class Comparison:
     lacks_detail: bool = False
     """True if no match was found, but one of the images is so plain that even a true copy might not have matched."""
     part: Part | None = None
-    """Where the original lies, if the image also shows something else; a frame or a page of text does not count."""
+    """Where the original lies, if the image shows more than a frame or text around it, or is far larger."""
     is_framed: bool = False
     """Whether much of the image was taken for a frame or a page around the original."""
 
@@ -169,9 +171,9 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
     best = Comparison(outcome=ComparisonOutcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
     tried, best_placement = [], None
     for placement in placements(ours, theirs):
-        differences = _differences(ours, theirs, placement)
+        differences = differences_of_copy(ours, theirs, placement)
         if differences is not None and differences.changed_share < best.changed_share:
-            best, best_placement = _describe(differences, placement, ours, *sizes), placement
+            best, best_placement = describe_match(differences, placement, ours, *sizes), placement
             if best.changed_share == 0:
                 return best
         tried.append(placement)
@@ -180,7 +182,7 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
     for placement in tried:
         for differences, better in _second_looks(ours, theirs, placement):
             if differences.changed_share < best.changed_share / 2 or best.changed_share == 1:
-                best, best_placement = _describe(differences, better, ours, *sizes), better
+                best, best_placement = describe_match(differences, better, ours, *sizes), better
         if best.changed_share == 0:
             return best
     if best_placement is not None:
@@ -190,7 +192,7 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
             antialiased_overlay(image, reference, best_placement, COMPARED_SIDE_PIXELS)
         )
         if differences.changed_share < best.changed_share / 2 and _is_copy(differences):
-            return _describe(differences, best_placement, ours, *sizes)
+            return describe_match(differences, best_placement, ours, *sizes)
     return best
 
 
@@ -210,7 +212,7 @@ def _second_looks(
         return
     is_similar = find_differences(small).agreeing_share >= AGREEING_SHARE_MIN
     slanted = with_perspective(image, reference, placement) if is_similar else None
-    found = None if slanted is None else _differences(image, reference, slanted)
+    found = None if slanted is None else differences_of_copy(image, reference, slanted)
     if slanted is not None and found is not None:
         yield found, slanted
     elif agreeing_strip(small).mean() >= STRIP_SHARE_MIN:
@@ -252,7 +254,9 @@ def compare_file(
     return None if reference is None else compare(image, reference)
 
 
-def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Differences | None:
+def differences_of_copy(
+    image: WorkingCopy, reference: WorkingCopy, placement: Placement
+) -> Differences | None:
     """Compare two images under the alignment `placement`, and return where they differ.
 
     Return None if the images overlap too little or differ too much for one to be a copy of the other.
@@ -261,7 +265,9 @@ def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placemen
     from .differences import find_differences
 
     for side in (SCREENED_SIDE_PIXELS, COMPARED_SIDE_PIXELS):
-        overlay = SharedGrid(image.rgb, reference.rgb, placement, side).overlay(placement)
+        overlay = SharedGrid(image.rgb, reference.rgb, placement, side, visible=image.visible).overlay(
+            placement
+        )
         if overlay.shared.mean() < SHOWN_SHARE_MIN:
             return None
         found = find_differences(overlay)
@@ -277,13 +283,16 @@ def _is_copy(found: Differences) -> bool:
     return found.mismatch <= mismatch_max and found.agreeing_share >= AGREEING_SHARE_MIN
 
 
-def _describe(
+def describe_match(
     differences: Differences,
     placement: Placement,
     image: WorkingCopy,
     image_size: tuple[int, int],
     reference_size: tuple[int, int],
+    *,
+    is_part: bool = False,
 ) -> Comparison:
+    """Return the comparison of two images that match. `is_part` says that `image` is known to show more."""
     from .changed_regions import added_areas, bounds, changed_areas
     from .matched_part import matched_area
 
@@ -298,6 +307,7 @@ def _describe(
     regions.sort(key=lambda region: -region.image.width * region.image.height)
     (a, b, _), (c, d, _) = placement[:2].tolist()
     area = matched_area(image, placement, differences.changed)
+    is_part = is_part or area.has_other_content or area.share < FRAMED_SHARE_MIN
     percent = min(max(round(100 * area.share), 1), 99)
     part = Part(box=box(bounds(area.corners, image_size)), percent=percent, is_edited=area.is_edited)
     return Comparison(
@@ -308,6 +318,6 @@ def _describe(
         changed_share=math.ceil(differences.changed_share * 10_000) / 10_000,
         is_mirrored=a * d < b * c,
         rotation_degrees=round(math.degrees(math.atan2(-b * image_size[0], d * image_size[1])), 1) + 0.0,
-        part=part if area.has_other_content else None,
-        is_framed=not area.has_other_content and area.share <= FRAMED_SHARE_MAX,
+        part=part if is_part else None,
+        is_framed=not is_part and area.share <= FRAMED_SHARE_MAX,
     )

@@ -27,6 +27,9 @@ STROKE_DIVISOR: Final = 80
 PICTURED_SHARE_MIN: Final = 0.02
 """A plain page or backdrop shows something else if shaded shapes cover this fraction of the image."""
 
+PICTURED_SIDE_MIN: Final = 24
+"""A single shaded shape is something else too if it is this many pixels wide and high, which suffices for a face."""
+
 FILLED_SHARE_MIN: Final = 0.8
 """Shapes are fills, such as toolbars and buttons, if this fraction of their pixels has one of two shades."""
 
@@ -101,4 +104,13 @@ def _shows_content(luma: Array, rest: Array) -> bool:
     drawn, stroke = np.zeros_like(luma), max(5, max(luma.shape) // STROKE_DIVISOR)
     drawn[rest] = ~plain
     shapes = cv2.morphologyEx(drawn, cv2.MORPH_OPEN, np.ones((stroke, stroke))).astype(bool)
-    return bool(shapes.mean() >= PICTURED_SHARE_MIN and plain_pixels(luma[shapes]).mean() < FILLED_SHARE_MIN)
+    if shapes.mean() >= PICTURED_SHARE_MIN and _is_shaded(luma[shapes]):
+        return True
+    boxes = cv2.connectedComponentsWithStats(shapes.astype(np.uint8))[2][1:, :4]
+    large = boxes[boxes[:, 2:].min(axis=1) >= PICTURED_SIDE_MIN]
+    areas = (np.s_[top : top + height, left : left + width] for left, top, width, height in large)
+    return any(_is_shaded(luma[area][shapes[area]]) for area in areas)
+
+
+def _is_shaded(shades: Array) -> bool:
+    return bool(plain_pixels(shades).mean() < FILLED_SHARE_MIN)

@@ -68,6 +68,18 @@ class QueryTransform(StrEnum):
     FRAMED = "with a border or page around it"
     FRAMED_MIRRORED = "mirrored, with a border or page around it"
     ON_BLACK = "on a black background"
+    ROUNDED = "cut round or with rounded corners"
+    ALIGNED = "tilted and padded"
+    CENTRAL = "cropped to its centre"
+
+
+_DISTANCES: Final = {
+    QueryTransform.NONE: MATCH_DISTANCE,
+    # These lose much of the image. Only `media.verdict.cutout_search` uses them, which confirms every match.
+    QueryTransform.ROUNDED: 76,
+    QueryTransform.ALIGNED: 64,
+    QueryTransform.CENTRAL: 52,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +92,7 @@ class QueryHash:
     @property
     def match_distance(self) -> int:
         """The greatest Hamming distance at which this hash matches a registered image."""
-        return MATCH_DISTANCE if self.change is QueryTransform.NONE else TRANSFORM_DISTANCE
+        return _DISTANCES.get(self.change, TRANSFORM_DISTANCE)
 
 
 def query_hashes(pixels: Pixels, *, shown: bytes | None = None) -> tuple[QueryHash, ...]:

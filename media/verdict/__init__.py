@@ -8,6 +8,7 @@ one check. A "registry" gives access to the images registered on the ledger. The
     registry_signals    the signals that need a registry: watermark, exact match and visual match
     metadata_signals    the signals in the file itself: C2PA manifest and unsigned metadata
     registry_search     the search for an image in a registry, which audits use too
+    cutout_search       the search for avatars and other cutouts of that image
     results             the result types
 
 This package does no file or network I/O. The rules are explained at `combine_signals.RULES`.

@@ -16,6 +16,7 @@ from ...consensus.audit.revocation import Cause, Reason, Severity
 from ..matching.best_match import COMPARED_MAX, NOMINATED_MAX, choose_best_match
 from ..matching.comparison import Comparison, ComparisonOutcome, Part
 from ..matching.false_match_rate import false_match_chance
+from ..pixels.perceptual_hashing import MATCH_DISTANCE
 
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
@@ -102,7 +103,10 @@ class Candidate:
         image could show something else on the same backdrop. It is then confirmed only if it also carries the
         registered image's watermark or C2PA manifest. The same is required if the registered image is only
         partly AI-generated, because the photograph from which it was made matches it too.
+        A part needs no mark if all differences lie outside the registered image.
         """
+        if self.comparison is not None and self.part is not None and self.comparison.changed_share == 0:
+            return not self.may_be_source
         if self.outcome is ComparisonOutcome.CHANGED:
             return self.has_watermark or self.has_manifest
         return self.outcome is ComparisonOutcome.SAME and not self.may_be_source
@@ -199,6 +203,7 @@ class Lookup:
         match = self.match
         if match is None:
             return None
+        is_measured = match.distance is not None and match.distance <= MATCH_DISTANCE
         return {
             "pixel_hash": match.pixel_hash.hex(),
             "file_hash": match.file_hash.hex(),
@@ -211,7 +216,7 @@ class Lookup:
             "threshold": match.threshold,
             "change": match.change or None,
             "images_searched": self.visual.images,
-            "false_match_chance": None if match.distance is None else false_match_chance(self.visual.images),
+            "false_match_chance": false_match_chance(self.visual.images) if is_measured else None,
         }
 
 

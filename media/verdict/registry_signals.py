@@ -34,7 +34,7 @@ _FINDINGS: Final = {
 _OF_THE_SEARCH: Final = frozenset({Cause.SEARCH_INCOMPLETE, Cause.OTHER_WATERMARK, Cause.UNVOUCHED})
 _NO_ANCHOR: Final = "; you have no trust anchor for that registry"
 _MAY_BE_SOURCE: Final = (
-    "Neither that image's watermark nor its manifest was recognised in it, so it may be the source from which that "
+    "It carries no mark that ties it to that image, so it may be the source from which that "
     "image was made, such as an untouched photograph."
 )
 
@@ -252,9 +252,9 @@ def _about_match(
         note = f"{sentence(resembles + caveats)} {_MAY_BE_SOURCE}"
         headline = f"{sentence(resembles + _doubt(lookup, match) + caveats)} {_MAY_BE_SOURCE}"
     else:
-        partly = f" as {provenance.claimed_as}" if provenance.is_composite else ""
+        claim = f" as {provenance.claimed_as}" if provenance.is_composite or match.part else ""
         when = on_date(provenance.block_time_ms)
-        resembles = f"{subject} resembles one that {_author(provenance)} registered{partly}{when}"
+        resembles = f"{subject} resembles one that {_author(provenance)} registered{claim}{when}"
         note, headline = resembles + caveats, resembles + _doubt(lookup, match) + caveats
     if match.is_confirmed:
         headline = _describe_copy(lookup, match, provenance)
@@ -350,7 +350,7 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
     if match.comparison is None:
         doubt = ", but that image is not available for comparison"
     elif match.part is not None:
-        doubt = ", but that image's watermark was not found in it"
+        doubt = ", but it is not confirmed as a copy"
     elif match.outcome is ComparisonOutcome.SAME:
         doubt = ""
     elif not match.comparison.regions:  # comparisons with an unpublished image omit the regions

@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ....media.matching.best_match import NOMINATED_MAX
-from ....media.matching.comparison import Comparison, compare_file
+from ....media.matching.comparison import Comparison, compare_file, open_reference
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.pixels.query_transforms import QueryHash
+from ....media.verdict.cutout_search import search_cutouts
 from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ...index.hamming_scan import HashQuery
 from ..base.chain_snapshot import ChainSnapshot
@@ -25,11 +26,13 @@ async def search_near_duplicates(
     """Search for registered images of which an uploaded image may be an edited copy.
 
     Candidates are found by the perceptual hashes of the upload's mirrored, rotated and trimmed forms. Their
-    pixels are then compared with the upload's.
+    pixels are then compared with the upload's. Its cutouts, such as a round avatar, are searched for next.
     """
     if not readings:
         return VisualSearch()
-    nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
+    nominated, scanned = await context.reader.view(
+        lambda snapshot: _nominate(snapshot, readings, NOMINATED_MAX)
+    )
 
     async def examine(item: Candidate) -> Candidate:
         comparison = await compare_registered(
@@ -37,7 +40,32 @@ async def search_near_duplicates(
         )
         return replace(item, comparison=comparison)
 
-    return await compare_nominated(nominated, examine, images=scanned)
+    return await _with_cutouts(
+        context, pixels, await compare_nominated(list(nominated), examine, images=scanned)
+    )
+
+
+async def _with_cutouts(context: ApiContext, pixels: Pixels, whole: VisualSearch) -> VisualSearch:
+    from ....media.matching.cutout_comparison import compare_cutout  # noqa: PLC0415 - loads OpenCV
+    from ....media.matching.cutouts import find_cutouts  # noqa: PLC0415
+
+    cutouts = await context.uploads.work(lambda: find_cutouts(pixels))
+
+    async def nominate(hashes: Sequence[QueryHash], limit: int) -> dict[Candidate, QueryHash]:
+        return await context.reader.view(lambda snapshot: _nominate(snapshot, hashes, limit)[0])
+
+    async def examine(item: Candidate, query: QueryHash) -> Candidate | None:
+        data = await context.file_to_compare(item.file_hash)
+        if data is None:
+            return None
+
+        def work() -> Comparison | None:
+            reference = open_reference(data, file_hash=item.file_hash, pixel_hash=item.pixel_hash)
+            return None if reference is None else compare_cutout(pixels, cutouts[query], reference)
+
+        return replace(item, comparison=await context.uploads.work(work))
+
+    return await search_cutouts(whole, list(cutouts), nominate, examine)
 
 
 async def compare_registered(
@@ -59,28 +87,29 @@ async def compare_registered(
     return await context.uploads.work(work)
 
 
-def _nominate(snapshot: ChainSnapshot, readings: Sequence[QueryHash]) -> tuple[list[Candidate], int]:
+def _nominate(
+    snapshot: ChainSnapshot, readings: Sequence[QueryHash], limit: int
+) -> tuple[dict[Candidate, QueryHash], int]:
     """Select registered images that may be the original of an uploaded image, so that their pixels can be compared.
 
     `readings` are the perceptual hashes of the upload and of its mirrored, rotated and trimmed versions.
     Among the images with a similar hash, both the closest and the oldest are selected, except those that this
-    node has pruned. Returns these candidates and the number of registered hashes searched.
+    node has pruned. Returns these candidates, each with the hash that found it, and the number of hashes searched.
     """
     wanted = [HashQuery(look=item.look, max_distance=item.match_distance) for item in readings]
-    nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=NOMINATED_MAX)
-    candidates = []
-    for near in (*nearest, *older_matches(snapshot, wanted, nearest, limit=NOMINATED_MAX)):
+    nearest, scanned, _ = search_perceptual_hashes(snapshot, wanted, limit=limit)
+    candidates = {}
+    for near in (*nearest, *older_matches(snapshot, wanted, nearest, limit=limit)):
         batch = snapshot.batches.open(snapshot.chain, near.place.place)
         if batch is not None:
             record, reading = batch.records[near.place.record], readings[near.wanted]
-            candidates.append(
-                Candidate(
-                    height=near.place.height,
-                    distance=near.distance,
-                    change=reading.change.value,
-                    threshold=reading.match_distance,
-                    pixel_hash=record.pixel_hash,
-                    file_hash=record.file_hash,
-                )
+            candidate = Candidate(
+                height=near.place.height,
+                distance=near.distance,
+                change=reading.change.value,
+                threshold=reading.match_distance,
+                pixel_hash=record.pixel_hash,
+                file_hash=record.file_hash,
             )
+            candidates[candidate] = reading
     return candidates, scanned

@@ -6,18 +6,21 @@ compared locally.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from ....media.matching.best_match import NOMINATED_MAX
 from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
+from ....media.verdict.cutout_search import search_cutouts
 from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ..base.asyncio_bridge import in_thread
 
 if TYPE_CHECKING:
     from ....media.pixels.pixel_hashing import Pixels
     from ....media.pixels.query_transforms import QueryHash
-    from ..base.image_responses import PerceptualMatch
+    from ..base.image_responses import PerceptualMatch, PerceptualSearch
     from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
 
@@ -38,20 +41,35 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
     for item in alone:
         found = found.joined(await client.search_looks([item], limit=NOMINATED_MAX))
 
-    nominated = {
-        _candidate(match, reading): reading
-        for match in found.matches
-        if (reading := readings.get(match.look or image.look)) and match.distance <= reading.match_distance
-    }
+    nominated = _nominated(found, readings)
 
     async def examine(item: Candidate) -> Candidate | None:
+        compare_with = None if image.pixels is None else partial(compare, image.pixels)
         return await in_thread(
-            _examine, image, nominated[item], item, await client.image_object(item.file_hash)
+            _examine, compare_with, nominated[item], item, await client.image_object(item.file_hash)
         )
 
-    return await compare_nominated(
+    whole = await compare_nominated(
         list(nominated), examine, images=found.scanned, is_complete=found.is_complete
     )
+    return whole if image.pixels is None else await _with_cutouts(client, image.pixels, whole)
+
+
+async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) -> VisualSearch:
+    from ....media.matching.cutout_comparison import compare_cutout
+    from ....media.matching.cutouts import find_cutouts
+
+    cutouts = await in_thread(find_cutouts, pixels)
+
+    async def nominate(hashes: Sequence[QueryHash], limit: int) -> dict[Candidate, QueryHash]:
+        found = await client.search_looks([(item.look, item.match_distance) for item in hashes], limit=limit)
+        return _nominated(found, {item.look: item for item in hashes})
+
+    async def examine(item: Candidate, query: QueryHash) -> Candidate | None:
+        compare_with = partial(compare_cutout, pixels, cutouts[query])
+        return await in_thread(_examine, compare_with, query, item, await client.image_object(item.file_hash))
+
+    return await search_cutouts(whole, list(cutouts), nominate, examine)
 
 
 async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:
@@ -70,6 +88,15 @@ async def compare_registered(
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
 
+def _nominated(found: PerceptualSearch, asked: Mapping[bytes, QueryHash]) -> dict[Candidate, QueryHash]:
+    """Return the node's suggestions that answer one of the hashes `asked`, each with that hash."""
+    return {
+        _candidate(match, query): query
+        for match in found.matches
+        if match.look and (query := asked.get(match.look)) and match.distance <= query.match_distance
+    }
+
+
 def _candidate(match: PerceptualMatch, reading: QueryHash) -> Candidate:
     """Describe a registered image that a node found for the perceptual hash `reading`, without checking it."""
     return Candidate(
@@ -83,9 +110,12 @@ def _candidate(match: PerceptualMatch, reading: QueryHash) -> Candidate:
 
 
 def _examine(
-    image: AuditedImage, reading: QueryHash, item: Candidate, data: bytes | None
+    compare_with: Callable[[Pixels], Comparison | None] | None,
+    reading: QueryHash,
+    item: Candidate,
+    data: bytes | None,
 ) -> Candidate | None:
-    """Check a node's suggestion that `image` is a copy of the registered image `item`, and add the comparison to it.
+    """Check a node's suggestion that the checked image is a copy of `item`, and add the comparison to it.
 
     `data` is the registered file, if available. Return None if that file does not have the registered hashes,
     or if the two images' perceptual hashes are too far apart.
@@ -100,5 +130,5 @@ def _examine(
         or (distance := hamming(reading.look, perceptual_hash(reference))) > reading.match_distance
     ):
         return None
-    comparison = None if image.pixels is None else compare(image.pixels, reference)
+    comparison = None if compare_with is None else compare_with(reference)
     return replace(item, distance=distance, recomputed=True, comparison=comparison)
