@@ -353,6 +353,7 @@ def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
 
 def _match_lines(audit: Audit) -> Iterator[str]:
     from ...media.matching.false_match_rate import describe_false_match_chance
+    from ...media.pixels.perceptual_hashing import MATCH_DISTANCE
 
     if audit.lookup is None or (match := audit.lookup.match) is None:
         return
@@ -364,7 +365,8 @@ def _match_lines(audit: Audit) -> Iterator[str]:
             f"The perceptual hashes differ in {match.distance} of {PERCEPTUAL_HASH_BITS} bits ({how}); up to "
             f"{match.threshold} counts as a possible match."
         )
-        if not match.has_watermark and (provenance := audit.lookup.provenance) is not None:
+        is_measured = match.distance <= MATCH_DISTANCE
+        if is_measured and not match.has_watermark and (provenance := audit.lookup.provenance) is not None:
             size = (provenance.header.width, provenance.header.height)
             yield describe_false_match_chance(audit.lookup.visual.images, size)
     yield "The details below describe the registered image."

@@ -72,12 +72,12 @@ def compare_cutout(image: Pixels, cutout: Cutout, reference: Pixels) -> Comparis
 
 
 def _correlation(cutout: Cutout, reference: WorkingCopy) -> float:
-    luma, known = cutout.thumbnail()
+    luma, known = cutout.thumbnail
     if known.mean() < SHOWN_SHARE_MIN:
         return 0.0
     planes = cv2.merge([luma * known, resized_to(reference.luma, *luma.shape) * known, known])
-    fine, broad = (
-        sums[:, :2] / sums[:, 2:] for sums in (blurred(planes, sigma)[known > 0] for sigma in (1, 3))
-    )
+    places = np.flatnonzero(known)
+    smoothed = (blurred(planes, sigma).reshape(-1, 3).take(places, axis=0) for sigma in (1, 3))
+    fine, broad = (sums[:, :2] / sums[:, 2:] for sums in smoothed)
     ours, theirs = (fine - broad).T
     return float(ours @ theirs / (np.linalg.norm(ours) * np.linalg.norm(theirs) + 1e-6))

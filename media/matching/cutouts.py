@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import islice
 from typing import Final
 
@@ -23,7 +24,7 @@ from ..pixels.query_transforms import QueryHash, QueryTransform
 from .aligned_crops import padded_squares
 from .changed_regions import corners_of
 from .common_grid import Array, Placement, blurred, resized, to_pixels
-from .outlines import SIDE_MIN, Outline, find_outlines, has_plain_corners
+from .outlines import SIDE_MIN, Outline, find_outlines, has_plain_corners, has_spot
 
 CUTOUTS_MAX: Final = 32
 """Most cutouts of one image, which is how many hashes a node accepts in one request."""
@@ -47,7 +48,7 @@ RIM_SHARE: Final = 0.04
 FILL_SIGMAS: Final = (1.0, 2.5, 6.0)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Cutout:
     """An area of the checked image, with a guess at where a registered image lies in it."""
 
@@ -62,8 +63,9 @@ class Cutout:
     hides_content: bool = False
     """Whether the corners that were cut off show something, such as a banner behind an avatar."""
 
+    @cached_property
     def thumbnail(self) -> tuple[Array, Array]:
-        """Return the brightness in the registered image's frame, and a mask that has 1 where it is known."""
+        """The brightness in the registered image's frame, and a mask that has 1 where it is known."""
         frame = np.empty((2 * HASHED_SIDE_PIXELS,) * 2)
         scale = min(1.0, 1.5 * len(frame) / min(self.visible.shape))
         luma: Array = resized(cv2.cvtColor(self.rgb, cv2.COLOR_RGB2GRAY), scale).astype(np.float32)
@@ -113,15 +115,22 @@ def _outlined(rgb: Array, luma: Array, outline: Outline) -> Cutout:
     down = min(height, math.ceil(outline.top + outline.height + margin)) - top
     patch, frame = _patch(rgb[top : top + down, left : left + across]), _onto(left, top, across, down)
     x, y = ((np.arange(count, dtype=np.float32) + 0.5) / count for count in patch.shape[1::-1])
+    x, y = left + across * x, top + down * y
+    distances = outline.distances(x, y)
+    hides_content = False
+    if outline.radius:
+        corners = (distances > 0) & (replace(outline, radius=0).distances(x, y) < 0)
+        grey = cv2.cvtColor(patch, cv2.COLOR_RGB2GRAY)
+        hides_content = not has_plain_corners(luma, outline) or has_spot(grey, corners)
     # The pixels along a curve are blended with the background.
     blended = max(1.0, outline.radius / 64) if outline.radius else 0.0
     return Cutout(
         change=QueryTransform.ROUNDED if outline.radius else QueryTransform.FRAMED,
         rgb=patch,
-        visible=(outline.distances(left + across * x, top + down * y) < -blended).astype(np.uint8),
+        visible=(distances < -blended).astype(np.uint8),
         placement=np.linalg.inv(frame) @ _onto(outline.left, outline.top, outline.width, outline.height),
         to_image=np.diag([1 / width, 1 / height, 1]) @ frame,
-        hides_content=outline.radius > 0 and not has_plain_corners(luma, outline),
+        hides_content=hides_content,
     )
 
 
@@ -142,7 +151,7 @@ def _aligned(patch: Array, placement: Placement) -> Cutout:
 
 def _estimated_hash(cutout: Cutout) -> bytes:
     """Hash a cutout after giving each missing pixel the mean of the nearest known ones."""
-    luma, known = cutout.thumbnail()
+    luma, known = cutout.thumbnail
     planes = cv2.merge([luma * known, known])
     sums = np.sum([blurred(planes, sigma) / sigma**3 for sigma in FILL_SIGMAS], axis=0)
     filled = np.where(known, luma, sums[..., 0] / (sums[..., 1] + 1e-12))

@@ -35,6 +35,9 @@ BACKGROUND_TOLERANCES: Final = (TOLERANCE, 2)
 PLAIN_SHARE_MIN: Final = 0.95
 """Corners are plain if this fraction of their pixels has one shade. The rest allows for JPEG's ringing."""
 
+SPOT_SIDE_MIN: Final = 7
+"""A spot in a plain corner is content, and not ringing, if it is this many pixels wide and high."""
+
 PANEL_SHARE_MIN: Final = 0.7
 
 ROUNDINGS: Final = (0.5, 0.45, 0.4, 0.35, 0.3, 0.25, 0.2, 0.15, 0.1, 0.06)
@@ -108,6 +111,14 @@ def has_plain_corners(luma: Array, outline: Outline) -> bool:
     return bool(
         shades.size and (np.abs(shades - np.median(shades)) <= 2 * TOLERANCE).mean() >= PLAIN_SHARE_MIN
     )
+
+
+def has_spot(luma: Array, area: Array) -> bool:
+    """Return whether something solid, such as a small face, stands out from the mostly plain mask `area`."""
+    if not area.any():
+        return False
+    differs = area & (np.abs(luma - np.median(luma[area])) > 2 * TOLERANCE)
+    return bool(cv2.erode(differs.astype(np.uint8), np.ones((SPOT_SIDE_MIN,) * 2), borderValue=(0,)).any())
 
 
 def _rounded(luma: Array, box: Outline) -> Outline:

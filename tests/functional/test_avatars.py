@@ -1,11 +1,13 @@
 """The command and the node find a registered portrait as an avatar, and say no more than was shown."""
 
 import json
+import re
 
 import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
 from support.answers import check_answer, request
 from support.api import write_objects
 from support.avatars import rounded, sheet
@@ -48,6 +50,17 @@ def test_round_avatar_is_a_copy_of_the_oldest_registration(keeper, faces, detect
     assert found["headline"].startswith("This is a copy of an AI-generated image")
     assert (found["confirmed"], found["part"]) == (True, None)
     assert found["match"]["pixel_hash"] == describe(portrait(0)).pixel_hash.hex()
+
+
+def test_audit_gives_no_false_match_rate_beyond_the_measured_distance(keeper, faces, tmp_path, capsys):
+    small = faces[2].reduce(4)
+    put(keeper, *picture_batch(files := [describe(encoded(small))]), key=PRODUCER)
+    write_objects(tmp_path / "objects", files)
+    rounded(small, side=64).save(path := tmp_path / "image.png")
+    run(["audit", str(path)])
+    page = " ".join(capsys.readouterr().out.split())
+    assert int(re.search(r"differ in (\d+) of", page)[1]) > MATCH_DISTANCE
+    assert "matches an unrelated face" not in page
 
 
 def test_round_avatar_resembles_nothing_without_a_comparison(faces, detect):

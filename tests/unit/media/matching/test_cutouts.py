@@ -88,6 +88,14 @@ def test_avatar_with_another_mouth_is_not_confirmed():
 
 
 @pytest.mark.slow
+def test_large_avatar_with_a_face_in_its_corner_is_only_a_part():
+    image = rounded(face(0), colour="white", side=400)
+    assert match(jpeg(image, 60)).part is None
+    image.paste(face(2).resize((36, 36)), (50, 2))
+    assert match(image).part is not None
+
+
+@pytest.mark.slow
 def test_crowded_page_fits_into_one_request():
     page = sheet([face(0).rotate(8 * step, fillcolor="red") for step in range(42)], gap=8, columns=7)
     assert 20 < len(find_cutouts(pixels(page))) <= CUTOUTS_MAX <= LOOKS_ASKED_MAX
