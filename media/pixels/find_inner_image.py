@@ -69,10 +69,11 @@ def _most_common(colours: NDArray[np.uint8]) -> NDArray[np.int16]:
     """Return the most common colour among RGB pixels. Similar colours count as one, and are averaged."""
     import numpy as np
 
-    red, green, blue = (colours // (256 // TONES)).astype(np.intp).T
-    boxes = (red * TONES + green) * TONES + blue
-    common = np.bincount(boxes).argmax()
-    found: NDArray[np.int16] = colours[boxes == common].mean(axis=0).round().astype(np.int16)
+    channels = np.ascontiguousarray(colours.T)
+    red, green, blue = channels // (256 // TONES)
+    boxes = (red.astype(np.uint16) * TONES + green) * TONES + blue
+    is_common = boxes == int(np.bincount(boxes).argmax())
+    found: NDArray[np.int16] = np.rint([channel[is_common].mean() for channel in channels]).astype(np.int16)
     return found
 
 

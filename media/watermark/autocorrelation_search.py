@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, lru_cache
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
@@ -68,6 +68,7 @@ COARSE_POINTS: Final = 6
 PEAKS: Final = 48
 REFINEMENTS: Final = (0.6, 0.4, 0.2, 0.1)
 """The step sizes, in pixels, with which a guess at the watermark's repeating grid is refined, round by round."""
+NUDGES: Final = np.indices((3,) * 4, np.float32).reshape(4, -1).T.reshape(-1, 2, 2) - 1
 
 SHIFTS: Final = 64
 """How many starting points of the repeating watermark pattern are tried along each axis."""
@@ -128,20 +129,28 @@ def _autocorrelation(window: LumaPlane) -> LumaPlane:
     padded = np.zeros(shape, np.float32)
     padded[: window.shape[0], : window.shape[1]] = window
     spectrum = cv2.dft(padded, flags=cv2.DFT_COMPLEX_OUTPUT, nonzeroRows=len(window))
-    power = spectrum[..., 0] ** 2 + spectrum[..., 1] ** 2
-    power = np.minimum(power / (blurred(power, 8) + 1e-6), POWER_MAX)
-    power = (power - blurred(power, 8)) * _band(shape)
+    # The arrays are reused, because fresh memory costs as much as the arithmetic.
+    np.square(spectrum, out=spectrum)
+    power = np.add(spectrum[..., 0], spectrum[..., 1], out=padded)
+    power /= blurred(power, 8) + 1e-6
+    cv2.threshold(power, POWER_MAX, 0, cv2.THRESH_TRUNC, dst=power)
+    power -= blurred(power, 8)
+    power *= _band(shape)
     lags = np.arange(-LAG_MAX, LAG_MAX + 1)
-    correlation = np.array(cv2.dft(power, flags=cv2.DFT_COMPLEX_OUTPUT)[..., 0], np.float32)
-    correlation /= float(np.sqrt(np.mean(correlation[PERIODS[0] : PERIODS[1], : PERIODS[0]] ** 2))) + 1e-6
+    correlation = cv2.extractChannel(cv2.dft(power, spectrum, cv2.DFT_COMPLEX_OUTPUT), 0, power)
+    deviation = float(np.sqrt(np.mean(correlation[PERIODS[0] : PERIODS[1], : PERIODS[0]] ** 2))) + 1e-6
     down, across = (
         ((1 - np.abs(lags) / length).clip(0) ** 0.5).astype(np.float32) for length in window.shape
     )
-    around = correlation.take(lags % shape[0], axis=0).take(lags % shape[1], axis=1)
-    weighted: LumaPlane = around * down[:, None] * across
+    below, right = (max(0, LAG_MAX + 1 - length) for length in shape)
+    around = cv2.copyMakeBorder(correlation, LAG_MAX, below, LAG_MAX, right, cv2.BORDER_WRAP)
+    weighted: LumaPlane = np.divide(around[: len(lags), : len(lags)], deviation)
+    weighted *= down[:, None]
+    weighted *= across
     return weighted
 
 
+@lru_cache(maxsize=4)
 def _band(shape: tuple[int, ...]) -> NDArray[np.bool_]:
     """Return which entries of a Fourier transform of this shape have a frequency within `BAND`."""
     down, across = (np.fft.fftfreq(length).astype(np.float32) ** 2 for length in shape)
@@ -169,7 +178,8 @@ def _distorted_grids(correlation: LumaPlane) -> Grids:
     near = correlation[
         LAG_MAX - PERIODS[1] : LAG_MAX + PERIODS[1], LAG_MAX - PERIODS[1] : LAG_MAX + PERIODS[1]
     ]
-    rows, columns = np.nonzero((near == cv2.dilate(near, np.ones((5, 5)))) & (near > 0))
+    is_peak = (near == cv2.dilate(near, np.ones((5, 5), np.uint8))) & (near > 0)
+    rows, columns = np.divmod(np.flatnonzero(is_peak), near.shape[1])
     steps = (columns - PERIODS[1]) + 1j * (rows - PERIODS[1])
     steps = steps[np.argsort(-near[rows, columns] * (np.abs(steps) >= PERIODS[0]))[:PEAKS]]
     first, second = (axis.ravel() for axis in np.meshgrid(steps[steps.real >= np.abs(steps.imag)], steps))
@@ -197,8 +207,8 @@ def _likely_grids(correlation: LumaPlane) -> Iterator[tuple[float, Grids]]:
     """Yield (score, grid) for the best guesses at the watermark's repeating grid, given an image's autocorrelation."""
     (grids, shifts), distorted = _square_grids(), _distorted_grids(correlation)
     grids = np.concatenate([grids, distorted])
-    shifts = np.concatenate([shifts, _shifts_of(distorted, GRID_POINTS[:COARSE_POINTS])], axis=2)
-    scores = _scores(correlation, shifts, cv2.INTER_LINEAR)
+    groups = (shifts, _shifts_of(distorted, GRID_POINTS[:COARSE_POINTS]))
+    scores = np.concatenate([_scores(correlation, group, cv2.INTER_LINEAR) for group in groups if group.size])
     best = np.argpartition(scores, -100)[-100:]
     left = grids[best[np.argsort(-scores[best])]]
     for _ in range(GRIDS_PER_WINDOW):
@@ -209,9 +219,8 @@ def _likely_grids(correlation: LumaPlane) -> Iterator[tuple[float, Grids]]:
 
 def _refined(correlation: LumaPlane, grid: Grids) -> tuple[float, Grids]:
     """Adjust a guess at the watermark's repeating grid to fit the autocorrelation's peaks. Return (score, grid)."""
-    nudges = np.indices((3,) * 4, np.float32).reshape(4, -1).T.reshape(-1, 2, 2) - 1
     for step in REFINEMENTS:
-        near = grid + np.float32(step) * nudges
+        near = grid + np.float32(step) * NUDGES
         scores = _scores(correlation, _shifts_of(near, GRID_POINTS), cv2.INTER_CUBIC)
         grid = near[scores.argmax()]
     return float(scores.max()), grid

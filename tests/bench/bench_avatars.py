@@ -46,7 +46,7 @@ TIMED = 10
 
 
 class Faces:
-    """The registered portraits, with the two requests of `NodeApi` that a visual search makes."""
+    """The registered portraits, with the requests of `NodeApi` that a visual search makes."""
 
     def __init__(self, options, run):
         self.options, self.run = options, run
@@ -89,6 +89,9 @@ class Faces:
 
     async def image_object(self, digest):
         return self.files[digest]
+
+    async def image_objects(self, digests):
+        return [self.files[digest] for digest in digests]
 
     def outcome(self, image, original):
         checked = AuditedImage(

@@ -60,14 +60,20 @@ async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) ->
     from ....media.matching.cutouts import find_cutouts
 
     cutouts = await in_thread(find_cutouts, pixels)
+    files: dict[bytes, bytes] = {}
 
     async def nominate(hashes: Sequence[QueryHash], limit: int) -> dict[Candidate, QueryHash]:
         found = await client.search_looks([(item.look, item.match_distance) for item in hashes], limit=limit)
-        return _nominated(found, {item.look: item for item in hashes})
+        nominated = _nominated(found, {item.look: item for item in hashes})
+        # Without a match all of the nearest are compared, and a request costs more than a comparison.
+        if whole.best is None and len(nearest := [item.file_hash for item in nominated][:limit]) > 1:
+            files.update(zip(nearest, await client.image_objects(nearest), strict=False))
+        return nominated
 
     async def examine(item: Candidate, query: QueryHash) -> Candidate | None:
         compare_with = partial(compare_cutout, pixels, cutouts[query])
-        return await in_thread(_examine, compare_with, query, item, await client.image_object(item.file_hash))
+        data = files.pop(item.file_hash, None) or await client.image_object(item.file_hash)
+        return await in_thread(_examine, compare_with, query, item, data)
 
     return await search_cutouts(whole, list(cutouts), nominate, examine)
 
