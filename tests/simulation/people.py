@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 BATCH_SHARE: Final = 0.1
 """Of what is submitted; the rest are statements without a payload worth the name."""
 ANSWERS_LOST: Final = 0.05
+HASTY_SECONDS: Final = 600.0
+"""For this long after the storm, administrators sign rival proposals with one sequence number, and approve them
+unseen. That strains the mempool, but succeeds only by luck."""
 APPROVAL_SECONDS: Final = 15.0
 """Mean time between the first administrator's word and the second's."""
 DEPTH_MAX: Final = 5
@@ -172,6 +175,8 @@ class Administrators:
         """The block that they vouched for last."""
         self._hunted: dict[bytes, bytes] = {}
         """By a thief's key, the newest proposal to revoke it."""
+        self._granted: dict[bytes, list[bytes]] = {}
+        """By a producer's key, the proposals of `_grant_with_care`."""
         self.checkpoints = 0
         self.changes = 0
         self._withdrawn: list[Target] = []
@@ -208,13 +213,25 @@ class Administrators:
     def give_back(self) -> bool:
         """After the storm, give every role back that is missing on some node; tell whether one was."""
         missing = False
+        is_hasty = self._world.events.now < self._world.shape.storm_seconds + HASTY_SECONDS
         for role, key in sorted(self._subjects, key=lambda item: (item[0], item[1].public)):
             lacking = [node for node in self._world.running if not _holds(node, role, key)]
             if lacking and role is Role.PRODUCER:
                 missing = True
+                if not is_hasty:
+                    self._grant_with_care(lacking[0], key)
+                    break
                 proposal = self._say(lacking[0], self._keys[0], grant(role, key))
                 self._later(self._keys[1], RoleApproval(proposal=proposal.id))
         return missing
+
+    def _grant_with_care(self, node: SimNode, key: LedgerKey) -> None:
+        """Propose a producer, or approve that once the proposal is in a block."""
+        proposals = self._granted.setdefault(key.public, [])
+        if proposal := next((item for item in proposals if self._is_open(node, item)), None):
+            self._say(node, self._keys[1], RoleApproval(proposal=proposal))
+        else:
+            proposals.append(self._say(node, self._keys[0], grant(Role.PRODUCER, key)).id)
 
     def hunt(self) -> bool:
         """Take the role from the key that a thief has now; tell whether some node still counts it."""

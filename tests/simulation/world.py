@@ -368,6 +368,8 @@ class World:
                     raise Violation("a thief outruns the revocation of an administrator's key")
                 if self.oracle.split(self.nodes):
                     raise Violation(f"not all follow the checkpoint: {self.oracle.split(self.nodes)}")
+                if not any(lost.values()):
+                    raise Violation("a producer does not get its role back")
                 raise Violation(
                     f"acknowledged statements are in no block {CALM_SECONDS_MAX:g} s after the faults: {lost}"
                 )
