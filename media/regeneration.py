@@ -30,8 +30,8 @@ ResultT = TypeVar("ResultT")
 
 AHEAD_PER_CORE: Final = 8
 """How many images each core may generate before the caller takes them."""
-IMAGES_PER_CALL: Final = 2
-"""Two images in one call of the network save 5% of its time. More save little, and cost memory on every core."""
+IMAGES_PER_CALL: Final = 4
+"""Four images in one call of the network save a tenth of its time. Each costs memory on every core."""
 UNOPTIMIZED_IMAGES: Final = 8
 """Optimising the network costs about as much as it saves on this many images, so a single audit goes without."""
 _GENERATOR_FILE: Final = Path(__file__).parents[1] / "gan/assets/portraits/generator.onnx"

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 CONNECTIONS = 8
-IMAGES_PER_CALL = 2  # as in the audit
+IMAGES_PER_CALL = 4  # as in the audit
 GENERATOR = Path(__file__).parents[2] / "gan/assets/portraits/generator.onnx"
 
 
