@@ -95,9 +95,13 @@ def measure(images, place, given):
         network = trial.network
         miner, second = network.nodes
         group = trial.run("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1")["group"]
+        options = ("--api", str(second.url), "--data-dir", str(network.record.wallet.root), "--json")
+        # After a burst a node serves a peer 1 MiB a second, so the second node gets the rest as uploads.
+        timed(
+            facechain_command("submit", "--batch", str(batch), "--key", "submitter", "--wait", "1", *options)
+        )
         trial.wait_for_images(images)
         network.kill(miner.name)  # mining would take a share of the cores
-        options = ("--api", str(second.url), "--data-dir", str(network.record.wallet.root), "--json")
         found |= medians(
             [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
         )
