@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import errno
+import ipaddress
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
@@ -109,7 +110,7 @@ class HttpTransport:
                 self._port,
                 ssl=self._is_secure or None,
                 limit=READ_BYTES,
-                happy_eyeballs_delay=RACE_SECONDS,
+                happy_eyeballs_delay=_race_seconds(self._host),
             )
         return _HttpConnection(reader, writer)
 
@@ -118,6 +119,15 @@ class HttpTransport:
         while self._idle:
             self._idle.pop().close()
         await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
+
+
+def _race_seconds(host: str) -> float | None:
+    """Return None for an IP address. It needs no race, and asyncio does not close the winner of a cancelled one."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return RACE_SECONDS
+    return None
 
 
 class _HttpConnection:
