@@ -68,13 +68,16 @@ def render_portrait_group(recipe: PortraitRecipe, indices: Sequence[int]) -> lis
         network = load_portraits() if is_early else load_portraits(optimize=True)
     codes, _ = portrait_codes(recipe.seed, indices, recipe.options)
     name, starts = network.inputs[0].name, range(0, len(codes), IMAGES_PER_CALL)
-    calls = [network(**{name: codes[start : start + IMAGES_PER_CALL]}) for start in starts]
-    return [_to_pixels(planes) for images in calls for planes in images]
+    calls = (network(**{name: codes[start : start + IMAGES_PER_CALL]}) for start in starts)
+    return [Pixels.from_array(image) for planes in calls for image in _to_rgb(planes)]
 
 
-def _to_pixels(planes: NDArray[np.float32]) -> Pixels:
-    levels = np.rint((planes + np.float32(1)) * _HALF_RANGE).clip(0, 255).astype(np.uint8)
-    return Pixels.from_array(np.stack(list(levels), axis=-1))
+def _to_rgb(planes: NDArray[np.float32]) -> NDArray[np.uint8]:
+    """Convert the network's output to 8-bit images. It overwrites `planes`."""
+    planes += np.float32(1)
+    planes *= _HALF_RANGE
+    levels = np.rint(planes, out=planes).clip(0, 255, out=planes).astype(np.uint8)
+    return np.stack(list(levels.swapaxes(0, 1)), axis=-1)
 
 
 def render_portraits(

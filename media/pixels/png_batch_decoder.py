@@ -155,9 +155,10 @@ def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
         samples += _paeth(left & uses_left[rows], up & uses_up[rows], corner & uses_corner[rows])
         if averages is not None:
             samples += ((left & up) + ((left ^ up) >> 1)) & averages[rows]
-    # Transpose in two steps, because a single one would access memory in the worst possible order.
-    samples = np.ascontiguousarray(placed.transpose(1, 0, 2, 3)).reshape(-1, count)
-    return np.ascontiguousarray(samples.T).reshape(count, height, width, 3)
+    images = np.empty((count, height, 3 * width), dtype=np.uint8)
+    for row in range(height):  # one row of all images fits the processor's cache
+        images[:, row] = placed[:, row].reshape(-1, count).T
+    return images.reshape(count, height, width, 3)
 
 
 def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.uint8]) -> NDArray[np.uint8]:
