@@ -15,7 +15,6 @@ import argparse
 import hashlib
 import io
 import json
-import shutil
 import tempfile
 import time
 import zlib
@@ -33,7 +32,7 @@ from support.trial import Trial, children_seconds, synced_write_ms, trial_networ
 COARSE: Final = 6
 """Pixels a side from which an image is enlarged: it packs about as well as a face."""
 ENCODED_PIXELS_MAX: Final = 2**25
-"""Encoding is slow, so further images of a round repeat earlier ones, except for their last pixel."""
+"""Encoding is slow, so further images repeat earlier ones, except for their last pixel."""
 IDAT_BYTES: Final = 2**16
 """The size at which Pillow splits a PNG's pixel data into chunks."""
 
@@ -71,14 +70,14 @@ def png_variants(image: Image.Image) -> Callable[[int], bytes]:
     return variant
 
 
-def write_images(folder: Path, count: int, side: int, photographs: Sequence[Image.Image], seed: int) -> None:
-    """Write `count` PNG files that differ from each other and from those of other seeds."""
+def write_images(folder: Path, count: int, side: int, photographs: Sequence[Image.Image]) -> None:
+    """Write `count` PNG files that differ from each other."""
     folder.mkdir()
-    draw, encoded = np.random.default_rng(seed), min(count, max(1, ENCODED_PIXELS_MAX // side**2))
+    draw, encoded = np.random.default_rng(0), min(count, max(1, ENCODED_PIXELS_MAX // side**2))
     for first in range(encoded):
         variant = png_variants(make_image(side, photographs, draw))
         for number in range(first, count, encoded):
-            (folder / f"{number:08d}.png").write_bytes(variant(seed * count + number))
+            (folder / f"{number:08d}.png").write_bytes(variant(number))
 
 
 def run_plain_loop(folder: Path, out: Path) -> tuple[float, float]:
@@ -93,10 +92,9 @@ def run_plain_loop(folder: Path, out: Path) -> tuple[float, float]:
     return time.perf_counter() - begun, time.process_time() - used
 
 
-def measure_round(trial: Trial, folder: Path) -> dict[str, float]:
+def measure_round(trial: Trial, folder: Path, copies: Path) -> dict[str, float]:
     """Time the loop and the command on the same files."""
-    floor, floor_cpu = run_plain_loop(folder, folder.with_name("copies"))
-    shutil.rmtree(folder.with_name("copies"))
+    floor, floor_cpu = run_plain_loop(folder, copies)
     before = children_seconds()
     seconds = trial.seconds_to_seal("submit", "--batch", str(folder), "--key", "submitter")
     return {
@@ -109,17 +107,15 @@ def measure_round(trial: Trial, folder: Path) -> dict[str, float]:
 
 
 def measure(case: str, photographs: Sequence[Image.Image], *, rounds: int, nodes: int) -> dict[str, Any]:
-    """Run the rounds of one case on a new network."""
+    """Run each round of one case on a new network, so that no peer is still fetching the last round's files."""
     count, side = map(int, case.split("x"))
     found = []
     with tempfile.TemporaryDirectory(prefix="facechain-submit-") as name:
         place = Path(name)
-        with trial_network(place / "network", nodes) as trial:
-            for number in range(rounds):
-                write_images(place / "images", count, side, photographs, number)
-                trial.wait_for_images(count * number)  # so that fetching them slows nothing
-                found.append(measure_round(trial, place / "images"))
-                shutil.rmtree(place / "images")
+        write_images(place / "images", count, side, photographs)
+        for number in range(rounds):
+            with trial_network(place / f"network-{number}", nodes) as trial:
+                found.append(measure_round(trial, place / "images", place / f"copies-{number}"))
         synced = synced_write_ms(place)
     figures = {name: round(value, 2) for name, value in medians(found).items()}
     setting = {"rounds": rounds, "nodes": nodes, "photographs": len(photographs), "synced_write_ms": synced}
