@@ -54,8 +54,8 @@ class BatchFolder:
             return np.array(image.convert("RGB")), self.rows[index]
 
 
-def shrink(image):
-    return torch.from_numpy(cv2.resize(np.asarray(image), (SIDE, SIDE), interpolation=cv2.INTER_AREA))
+def shrink(image, side):
+    return torch.from_numpy(cv2.resize(np.asarray(image), (side, side), interpolation=cv2.INTER_AREA))
 
 
 def save(value, path):
@@ -63,17 +63,15 @@ def save(value, path):
     path.with_suffix(".part").replace(path)
 
 
-def collect(faces, run, workers):
+def collect(faces, run, workers, side=SIDE):
     """Return small copies of all images, and their people. Each is generated once, since that is the slow part."""
     images, people = [], []
     for first in range(0, len(faces), SAVE_IMAGES):
-        path, indices = run / f"images-{first}.pt", range(first, min(first + SAVE_IMAGES, len(faces)))
+        path, indices = run / f"images-{side}-{first}.pt", range(len(faces))[first : first + SAVE_IMAGES]
         if not path.exists():
             items = list(torch.utils.data.DataLoader(faces, None, sampler=indices, num_workers=workers))
-            save(
-                (torch.stack([shrink(image) for image, _ in items]), [row["person"] for _, row in items]),
-                path,
-            )
+            small = torch.stack([shrink(image, side) for image, _ in items])
+            save((small, [row["person"] for _, row in items]), path)
             print(f"{indices.stop} of {len(faces)} images", file=sys.stderr)
         small, shown = torch.load(path, weights_only=True)
         images.append(small)
@@ -86,7 +84,7 @@ class Residual(nn.Sequential):
         return features + super().forward(features)
 
 
-def new_network(width):
+def new_network(width, side=SIDE):
     def layer(before, after, stride=1):
         is_early = before <= width  # these layers normalise each image by itself, which removes its style
         return (
@@ -99,7 +97,7 @@ def new_network(width):
     layers = [*layer(3, width, 2)]
     for before, after in ((width, 2 * width), (2 * width, 4 * width), (4 * width, 6 * width)):
         layers += [*layer(before, after, 2), Residual(*layer(after, after), *layer(after, after))]
-    head = nn.Flatten(), nn.Linear(6 * width * (SIDE // 16) ** 2, EMBEDDING), nn.BatchNorm1d(EMBEDDING)
+    head = nn.Flatten(), nn.Linear(6 * width * (side // 16) ** 2, EMBEDDING), nn.BatchNorm1d(EMBEDDING)
     return nn.Sequential(*layers, *head).to(DEVICE, memory_format=torch.channels_last)
 
 
@@ -121,7 +119,7 @@ def augment(images):
 
     def smooth(channels, knots):
         return functional.interpolate(
-            normal(channels, knots, knots), SIDE, mode="bilinear", align_corners=True
+            normal(channels, knots, knots), images.shape[2:], mode="bilinear", align_corners=True
         )
 
     moves = torch.eye(2, 3, device=DEVICE) + 0.035 * normal(2, 3)
@@ -216,13 +214,14 @@ def open_detector(path):
     return cv2.FaceDetectorYN.create(str(path), "", (128, 128), 0.5)
 
 
-def read_lfw(folder, listing, detector):
+def read_lfw(folder, listing, detector, side=SIDE):
     """Return the aligned faces, the two rows of each pair among them, and whether each pair shows one person."""
     lines = [line.split() for line in listing.read_text().splitlines()[1:] if line.strip()]
     named = [((line[0], line[1]), (line[0 if len(line) == 3 else 2], line[-1])) for line in lines]
     files = [f"{name}/{name}_{int(number):04}.jpg" for pair in named for name, number in pair]
     files, rows = np.unique(files, return_inverse=True)
-    faces = [shrink(align(np.array(Image.open(folder / file).convert("RGB")), detector)) for file in files]
+    images = (np.array(Image.open(folder / file).convert("RGB")) for file in files)
+    faces = [shrink(align(image, detector), side) for image in images]
     return torch.stack(faces), rows.reshape(-1, 2), np.array([len(line) == 3 for line in lines])
 
 
@@ -251,6 +250,7 @@ def parse_options(arguments):
     add("--variety", default="high", help="default: %(default)s")
     add("--epochs", type=int, default=6, help="default: %(default)s")
     add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
+    add("--side", type=int, choices=range(48, 129, 16), default=SIDE, help="in pixels; default: %(default)s")
     add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate images")
     add("--lfw", type=Path, help="LFW's images, in a folder for each person; without it, nothing is tested")
     add("--pairs", type=Path, help="LFW's pairs.txt")
@@ -277,12 +277,14 @@ def main(arguments=None):
         sys.exit(f"{options.run} holds the images of {earlier}. Name another folder.")
     options.run.mkdir(parents=True, exist_ok=True)
     save(source, record)
-    images, people = collect(faces, options.run, options.workers)
-    network = new_network(options.width)
-    checkpoint = options.run / f"width-{options.width}-epochs-{options.epochs}.pt"
+    images, people = collect(faces, options.run, options.workers, options.side)
+    network = new_network(options.width, options.side)
+    checkpoint = options.run / f"side-{options.side}-width-{options.width}-epochs-{options.epochs}.pt"
     train(network, images, people, options.epochs, checkpoint)
     if options.lfw:
-        tested, pairs, same = read_lfw(options.lfw, options.pairs, open_detector(options.detector))
+        tested, pairs, same = read_lfw(
+            options.lfw, options.pairs, open_detector(options.detector), options.side
+        )
         folds = fold_accuracies(similarities(network, tested, pairs), same)
         print(f"LFW: {folds.mean():.2f}%, with a standard error of {folds.std(ddof=1) / 10**0.5:.2f}")
 

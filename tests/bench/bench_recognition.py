@@ -43,12 +43,12 @@ class Photographs:
         return EXAMPLE.align(enlarged, self.detector), {"person": int(self.people[index])}
 
 
-def draw_pairs(faces):
+def draw_pairs(faces, side):
     """Return a test in the form of LFW's, in which pairs of one person alternate with pairs of two."""
     same, rng = faces.people[:, None] == faces.people, np.random.default_rng(0)
     kinds = [rng.choice(np.argwhere(np.triu(kind, 1)), PAIRS, replace=False) for kind in (same, ~same)]
     pairs = np.stack(kinds, axis=1).reshape(-1, 2)
-    return torch.stack([EXAMPLE.shrink(image) for image, _ in faces]), pairs, same[tuple(pairs.T)]
+    return torch.stack([EXAMPLE.shrink(image, side) for image, _ in faces]), pairs, same[tuple(pairs.T)]
 
 
 def main():
@@ -63,12 +63,12 @@ def main():
         parser.error("--detector is needed to align the photographs")
     split, detector = open_split(own.data), EXAMPLE.open_detector(options.detector)
     if options.lfw:
-        tested, pairs, same = EXAMPLE.read_lfw(options.lfw, options.pairs, detector)
+        tested, pairs, same = EXAMPLE.read_lfw(options.lfw, options.pairs, detector, options.side)
     else:
-        tested, pairs, same = draw_pairs(Photographs(split.held_out, detector))
+        tested, pairs, same = draw_pairs(Photographs(split.held_out, detector), options.side)
     figures = {}
     for source in own.only or SOURCES:
-        start, network = time.process_time(), EXAMPLE.new_network(options.width)
+        start, network = time.process_time(), EXAMPLE.new_network(options.width, options.side)
         if source != "untrained":
             run = options.run / f"{source}-{options.people}x{options.per_person}"
             run.mkdir(parents=True, exist_ok=True)
@@ -76,8 +76,8 @@ def main():
                 faces = Photographs(split.training, detector, options.people * options.per_person)
             else:
                 faces = EXAMPLE.synthetic_people(options.people, options.per_person, source)
-            checkpoint = run / f"width-{options.width}-epochs-{options.epochs}.pt"
-            EXAMPLE.train(network, *EXAMPLE.collect(faces, run, 0), options.epochs, checkpoint)
+            checkpoint = run / f"side-{options.side}-width-{options.width}-epochs-{options.epochs}.pt"
+            EXAMPLE.train(network, *EXAMPLE.collect(faces, run, 0, options.side), options.epochs, checkpoint)
         folds = EXAMPLE.fold_accuracies(EXAMPLE.similarities(network, tested, pairs), same)
         figures[source] = round(folds.mean(), 2)
         print(

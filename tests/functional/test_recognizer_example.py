@@ -12,7 +12,7 @@ from PIL import Image
 
 from facechain.cli.main import run
 
-SMALL = ("--people", "4", "--per-person", "4", "--width", "4", "--workers", "0")
+SMALL = ("--people", "4", "--per-person", "4", "--side", "48", "--width", "4", "--workers", "0")
 
 
 @pytest.fixture
@@ -54,7 +54,9 @@ def test_a_run_that_is_stopped_after_every_save_ends_like_an_unbroken_one(exampl
     for _ in range(5):
         with pytest.raises(InterruptedError):
             example.main(["stopped", *SMALL, "--epochs", "8"])
-    whole, stopped = (torch.load(Path(name, "width-4-epochs-8.pt"))[1][0] for name in ("whole", "stopped"))
+    whole, stopped = (
+        torch.load(Path(name, "side-48-width-4-epochs-8.pt"))[1][0] for name in ("whole", "stopped")
+    )
     torch.testing.assert_close(stopped, whole)
     with pytest.raises(SystemExit, match="holds the images of 4 x 4 portraits of high variety"):
         example.main(["stopped", *SMALL, "--variety", "low"])
