@@ -250,7 +250,13 @@ def parse_options(arguments):
     add("--variety", default="high", help="default: %(default)s")
     add("--epochs", type=int, default=6, help="default: %(default)s")
     add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
-    add("--side", type=int, choices=range(48, 129, 16), default=SIDE, help="in pixels; default: %(default)s")
+    add(
+        "--side",
+        type=int,
+        choices=range(48, 129, 16),
+        default=SIDE,
+        help="width and height to which faces are scaled; default: %(default)s",
+    )
     add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate images")
     add("--lfw", type=Path, help="LFW's images, in a folder for each person; without it, nothing is tested")
     add("--pairs", type=Path, help="LFW's pairs.txt")
