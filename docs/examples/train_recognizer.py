@@ -45,6 +45,8 @@ class BatchFolder:
     def __init__(self, folder):
         self.folder = folder
         self.rows = [json.loads(line) for line in (folder / "metadata.jsonl").read_bytes().splitlines()]
+        for row in self.rows:  # in joined batches, different people have the same number
+            row["person"] = row.get("person_id", row["person"])
 
     def __len__(self):
         return len(self.rows)

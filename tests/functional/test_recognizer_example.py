@@ -41,6 +41,17 @@ def test_it_learns_the_people_of_a_folder(example):
     assert untrained < 92 < accuracy()
 
 
+def test_the_people_of_joined_batches_stay_apart(example):
+    tables = []
+    for seed in "ab":
+        command = f"produce --generator portraits --seed {seed} --count 4 --per-person 2 --no-submit"
+        assert run([*command.split(), "--out", seed, "--data-dir", "data"]) == 0
+        tables.append(Path(seed, "metadata.jsonl").read_text().replace("images/", f"{seed}/images/"))
+    Path("metadata.jsonl").write_text("".join(tables))
+    _, people = example.collect(example.BatchFolder(Path()), Path(), 0)
+    assert people.bincount().tolist() == [2, 2, 2, 2]
+
+
 def test_a_run_that_is_stopped_after_every_save_ends_like_an_unbroken_one(example, monkeypatch):
     example.main(["whole", *SMALL, "--epochs", "8"])
     save = example.save
