@@ -146,7 +146,7 @@ def reinstate(
 ) -> int:
     """Propose to undo withdrawals of images, batches or stages.
 
-    TARGET is an image file, its hash, the id of a batch or stage, or BATCH:N for image number N of a batch.
+    TARGET is an image file, its hash, the id of a batch or stage, or BATCH:N for record N of a batch, from 0.
     A quorum of administrators must agree with `facechain role approve`. A target that is withdrawn again
     meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """

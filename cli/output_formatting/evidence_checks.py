@@ -42,13 +42,14 @@ def other_image_lines(verdict: Verdict, *, is_brief: bool) -> list[str]:
 
 
 def _table(checks: Iterable[Layer], verdict: Verdict) -> list[str]:
-    """Hashes are shortened, except in a failed check, where any digit may be the one that differs."""
-    rows = [
-        (
-            check.name,
-            check.status.value,
-            check.detail if check == verdict.failure else short_hashes(check.detail),
-        )
-        for check in checks
-    ]
+    rows = [(check.name, check.status.value, _detail(check, verdict)) for check in checks]
     return columns(("CHECK", "RESULT", "DETAILS"), rows)
+
+
+def _detail(check: Layer, verdict: Verdict) -> str:
+    """Hashes are shortened, except in a failed check, where any digit may be the one that differs."""
+    from ...consensus.audit.evidence_verification import Status
+
+    if check.name == "record" and check.status is Status.PASSED:
+        return f"{check.detail}, counted from 0"
+    return check.detail if check == verdict.failure else short_hashes(check.detail)

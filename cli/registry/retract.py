@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     cls=LongNameOption,
     type=click.IntRange(min=0, max=2**32 - 1),
     metavar="N",
-    help="Only image number N of the batch, from 0.  [default: all of it]",
+    help="Only record N of the batch, from 0: an audit's 'image 8' is record 7.  [default: all of it]",
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
 @statement_options

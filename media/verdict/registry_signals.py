@@ -99,7 +99,7 @@ def check_watermark(lookup: Lookup) -> SignalResult:
         )
     if provenance is None or provenance.record.pixel_hash != named.pixel_hash:
         return _of_another_image(named, is_alone=provenance is None)
-    place = f"image {provenance.record_index} of batch {provenance.batch.hex()}, registered in block {provenance.height}"
+    place = f"image {provenance.record_index + 1} of batch {provenance.batch.hex()}, registered in block {provenance.height}"
     found = watermark_result(watermark.code, place, is_exact=match is None)
     if _FINDINGS[lookup.judgement.result] is Finding.WITHDRAWN:
         found = replace(found, finding=Finding.WITHDRAWN)

@@ -86,7 +86,7 @@ class SavedImages:
     def check(self) -> None:
         """Raise CheckFailedError if an image differs from its registration, or NotFoundError if one is missing."""
         for number, fault in self.faults.items():
-            raise CheckFailedError(f"image {number}: {fault}", advice="ask another node with --api")
+            raise CheckFailedError(f"record {number}: {fault}", advice="ask another node with --api")
         if self.missing:
             raise NotFoundError(
                 f"the node lacks {len(self.missing)} of the images of batch {self.batch.hex()}",

@@ -261,7 +261,7 @@ async def test_grids_and_pages_of_batches_and_stages_say_what_was_withdrawn() ->
         await served.node.seal()
         for page in (batch, block):
             text = await served.page(page)
-            assert (text.count(badge), text.count("Withdrawn image 1")) == (1, 1), page
+            assert (text.count(badge), text.count("Withdrawn image 2")) == (1, 1), page
         await served.node.put(SUBMITTER, Retract(target=told.dataset.id, record=None, reason="<stolen>"))
         await served.node.seal()
         assert (await served.page(batch)).count(badge) == 1 + len(told.pictures)

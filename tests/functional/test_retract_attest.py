@@ -4,6 +4,7 @@ import sys
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
+from urllib.request import urlopen
 
 import numpy as np
 import pytest
@@ -85,6 +86,16 @@ def test_one_image_is_withdrawn_and_the_others_stand(batch: dict[str, Any], caps
     assert report(capsys).startswith(
         "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: shows a person\n"
     )
+
+
+def test_images_count_from_1_and_records_from_0(batch, keeper, capsys):
+    assert run(["audit", image(batch, 2), "--verbose"]) == 0
+    shown = report(capsys)
+    assert "image 3 of 4 in batch" in shown
+    assert "record 2 of 4, counted from 0" in shown
+    digest = sha256(Path(image(batch, 2)).read_bytes()).hexdigest()
+    with urlopen(f"{keeper.url}/image/{digest}") as page:
+        assert b"image 3 of 4 in batch" in page.read()
 
 
 def test_a_batch_is_withdrawn_by_an_administrator(
@@ -184,7 +195,7 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         (("sam", "ab" * 32), 1, "neither on the chain nor in this node's mempool"),
         (("sam", "ab"), 3, "ab is neither an existing file nor a hash of 64 hex digits"),
         (("sam", " a" * 32), 3, "is neither an existing file nor a hash of 64 hex digits"),
-        (("sam", batch["id"], "--record", "4"), 3, "no --record 4: its images are numbered 0 to 3"),
+        (("sam", batch["id"], "--record", "4"), 3, "no --record 4: its records are numbered 0 to 3"),
         (("nobody", batch["id"]), 1, "nobody"),
     )
     for arguments, code, text in cases:

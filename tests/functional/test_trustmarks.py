@@ -64,7 +64,7 @@ def test_a_copy_without_metadata_leads_to_the_registration(model, keeper, tmp_pa
     assert run(["detect", str(copy), "--json"]) == 2
     layers = {item["layer"]: item for item in json.loads(capsys.readouterr().out)["layers"]}
     assert layers["watermark"]["result"] == "altered"
-    assert "image 0 of batch" in layers["watermark"]["says"]
+    assert "image 1 of batch" in layers["watermark"]["says"]
     assert (
         output(capsys, "audit", str(face), "--regenerate", "--checkpoint", str(model))["regenerated"] is True
     )

@@ -80,7 +80,7 @@ async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[
     first = candidates[0]
     if await _is_withdrawn(client, Target(statement=first.statement)):
         raise RefusedError(
-            f"image {first.record} is withdrawn only with its whole batch {first.statement.hex()}",
+            f"record {first.record} is withdrawn only with its whole batch {first.statement.hex()}",
             advice="reinstate that batch, after running `facechain retract` on the images that should stay withdrawn",
         )
     raise RefusedError(

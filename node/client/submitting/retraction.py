@@ -47,7 +47,7 @@ async def find_retracted(
 async def draft_retraction(
     client: NodeApi, outbox: Outbox, target: bytes, *, record: int | None, reason: str
 ) -> Retract:
-    """Build the unsigned withdrawal of the statement with the id `target`, or only of its image number `record`.
+    """Build the unsigned withdrawal of the statement with the id `target`, or only of the image at `record`, from 0.
 
     Raises:
         UsageError: the reason is invalid, the id is that of a submission that was split into several
@@ -73,7 +73,7 @@ async def draft_retraction(
     if record is not None:
         count = await client.record_count(target)
         if record not in range(count):
-            allowed = f"its images are numbered 0 to {count - 1}" if count else "it is not a batch"
+            allowed = f"its records are numbered 0 to {count - 1}" if count else "it is not a batch"
             raise UsageError(f"the target has no --record {record}: {allowed}").with_values(
                 expected=f"0 to {count - 1}" if count else "none: the target is not a batch", got=str(record)
             )
