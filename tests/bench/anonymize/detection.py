@@ -3,7 +3,12 @@
 `--labelled` is a folder of photographs whose `boxes.json` lists each one's faces as [left, top, width, height]. A face is
 found if its middle lies in a detection of 0.6 to 4 times its size, and a detection is false if it finds no face. The boxes of
 `deface` get the same margin as ours. Only the second, fourth, sixth… file of each folder is measured, which leaves the
-others for choosing thresholds.
+others for choosing thresholds. `select_wider.py` makes the manual's folder.
+
+The manual's `--animals` are the dogs (n02085620 to n02113978) and cats (n02123045 to n02124075) of ImageNet in
+https://github.com/EliSchwartz/imagenet-sample-images. These are left out because they may show a person's head
+(model-labelled): n02087046, n02088466, n02093859, n02097298, n02098286, n02098413, n02102040, n02105641, n02107908,
+n02108422, n02111129, n02111500 and n02113712.
 """
 
 import json
