@@ -95,7 +95,7 @@ def test_images_count_from_1_and_records_from_0(batch, keeper, capsys):
     assert "record 2 of 4, counted from 0" in shown
     digest = sha256(Path(image(batch, 2)).read_bytes()).hexdigest()
     with urlopen(f"{keeper.url}/image/{digest}") as page:
-        assert b"image 3 of 4 in batch" in page.read()
+        assert b"image 3 of 4 (record 2) in batch" in page.read()
 
 
 def test_a_batch_is_withdrawn_by_an_administrator(

@@ -64,7 +64,7 @@ def test_image_withdrawn_by_a_thief_is_verified_after_upgrade_and_reinstatement(
     for line in (f"audit {image}", f"detect {image}", "verify honest/00000001.png saved.fcproof"):
         assert "reinstated the image" in " ".join(net.run(line)[1].split()), line
     assert "reinstated the image" in net.page(f"image/{make_picture(0).pixel_hash.hex()}")
-    assert "image 2 of" in net.page(f"statement/{proposal}")
+    assert "image 2 (record 1) of" in net.page(f"statement/{proposal}")
     assert "PNG" in net.page(f"v1/objects/{make_picture(0).file_hash.hex()}")
     with pytest.raises(HTTPError) as erased:
         net.page(f"v1/objects/{make_picture(1).file_hash.hex()}")
