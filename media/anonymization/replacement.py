@@ -277,9 +277,9 @@ class _FaceMaker:
 
         Return the last crop, with the reason to reject it if it still looks so.
         """
-        older = values.copy()
         for added in AGE_RAISES:
-            older[AGE] = values[AGE] + added
+            older = values.copy()
+            older[AGE] += added
             crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, older, rng))
             if is_minor or not looks_like_child(self.painter.model, crop):
                 return crop, None

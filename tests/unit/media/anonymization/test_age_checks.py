@@ -75,6 +75,14 @@ def test_an_adult_is_covered_if_a_model_paints_only_children():
     assert replaced(ADULT, painter)[1] == "uncertain-age"
 
 
+def test_each_attempt_asks_for_an_older_face_and_leaves_earlier_requests_unchanged():
+    painter, requests = FacePainter(), []
+    painter.model.paint = lambda crop, values, rng: requests.append(values) or padded(BABY[None])[0]
+    replaced(ADULT, painter, age="adult")
+    wanted = [AGES["adult"] + added for added in age_checks.AGE_RAISES]
+    assert [values[AGE] for values in requests[: len(wanted)]] == wanted
+
+
 @pytest.mark.parametrize("fitted, is_used", [(ADULT, True), (BABY, False)])
 def test_an_adult_gets_no_stand_in_that_looks_like_a_child(fitted, is_used, monkeypatch):
     monkeypatch.setattr(StandIn, "fit", lambda *_: padded(fitted[None])[0])
