@@ -73,6 +73,8 @@ def _headline(fetched: FetchedBatch) -> str:
     state = "FETCHED" if fetched.is_complete else "INCOMPLETE"
     if fetched.failed or fetched.registration is not Result.VERIFIED:
         state = "FAILED" if fetched.failed else fetched.registration.upper()
+    elif len(fetched.withdrawn) == fetched.registered:
+        state = "WITHDRAWN"
     return f"{state}: {fetched.images:,} of {fetched.registered:,} registered images are in {fetched.path}"
 
 

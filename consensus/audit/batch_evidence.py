@@ -50,7 +50,7 @@ class PartEvidence:
     records: Records
     seed: bytes | None
     withdrawn: frozenset[int] = frozenset()
-    """The positions in `records` of the images that were withdrawn."""
+    """The positions in `records` of the images that are withdrawn, by the rule of `batch_image_status`."""
     erased: frozenset[int] = frozenset()
     """The positions in `records` of the images whose files were erased."""
 
@@ -139,7 +139,7 @@ class BatchMember:
 
     @property
     def is_withdrawn(self) -> bool:
-        """Whether the image was withdrawn: by itself, or with its part, its model or its training data."""
+        """Whether the node lists the image as withdrawn, or its part, its model or its training data is."""
         return self.index in self.part.withdrawn or result_of(self.part.claim.reasons) is Result.WITHDRAWN
 
     @property

@@ -7,10 +7,11 @@ The node has validated its blocks, so it reads the facts directly instead of ver
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
+from ...consensus.audit.batch_image_status import status_in_batch
 from ...consensus.audit.combine_registrations import (
     LocalRegistration,
     Outcome,
@@ -84,22 +85,34 @@ class RevocationReader:
         return outcome_of(found) if found else None
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
-        """Return the status, such as verified or withdrawn, to show next to one image in the list of a batch's images.
+        """Return whether the image at `place` is verified, withdrawn or disputed as an image of its batch."""
+        outcome = self.of_pixels(pixel_hash) if self._is_shared(pixel_hash) else None
+        return status_in_batch(self.of_record(place) or (), () if outcome is None else outcome.reasons)
 
-        If this registration is withdrawn or disputed, the status says so. Otherwise it takes the image's
-        other registrations into account too.
-        """
-        own = result_of(self.of_record(place) or ())
-        if own is not Result.VERIFIED or len(self._chain.claims_of_pixels(pixel_hash, limit=2)) == 1:
-            return own
-        outcome = self.of_pixels(pixel_hash)
-        return own if outcome is None else outcome.result
+    def withdrawn_images(self, place: Place, pixel_hashes: Iterable[bytes]) -> Iterator[int]:
+        """Yield the positions of the withdrawn images of the batch at `place`, which has these pixel hashes."""
+        batch = self._batch(place)
+        if batch is None:
+            return
+        is_whole = result_of(reasons_of(batch.facts)) is Result.WITHDRAWN
+        for index, pixel_hash in enumerate(pixel_hashes):
+            # Any other image has the status of its batch.
+            if is_whole or index in batch.withdrawals or self._is_shared(pixel_hash):
+                found = self.in_list(RecordPlace(place.height, place.index, index), pixel_hash)
+                if found is Result.WITHDRAWN:
+                    yield index
+
+    def _is_shared(self, pixel_hash: bytes) -> bool:
+        return len(self._chain.claims_of_pixels(pixel_hash, limit=2)) > 1
+
+    def _batch(self, place: Place) -> _BatchFacts | None:
+        if place not in self._batches:
+            self._batches[place] = self._read_batch(place)
+        return self._batches[place]
 
     def of_record(self, place: RecordPlace) -> tuple[Reason, ...] | None:
         """Return the reasons why a registration is revoked (empty if it is valid), or None if its batch was pruned."""
-        if place.place not in self._batches:
-            self._batches[place.place] = self._read_batch(place.place)
-        batch = self._batches[place.place]
+        batch = self._batch(place.place)
         if batch is None:
             return None
         mine = retractions_of(batch.withdrawals.get(place.record, ()), batch.id, place.record)

@@ -66,6 +66,8 @@ class Signed:
     records: list[Record]
     parts: tuple[bytes, ...]
     group: bytes
+    model: bytes
+    clustering: bytes
 
 
 def register(node, folder, count=3, *, instead=None, keep_pixel_hash=False, parts=1, key=SUBMITTER, **claims):
@@ -91,7 +93,7 @@ def register(node, folder, count=3, *, instead=None, keep_pixel_hash=False, part
         for at in range(0, count, size)
     ]
     group = group_id(payload.records.root() for payload in payloads)
-    ids = tuple(_put_parts(node, payloads, group, key, **claims))
+    model, clustering, *ids = _put_parts(node, payloads, group, key, **claims)
     rows = (
         {"file_name": f"images/{file.name}", **requested_columns(RECIPE.seed, index, RECIPE.options)}
         for index, file in enumerate(files)
@@ -102,13 +104,15 @@ def register(node, folder, count=3, *, instead=None, keep_pixel_hash=False, part
         network_name="test",
         author=key.public,
         batch=group if parts > 1 else ids[0],
-        parts=ids,
+        parts=tuple(ids),
     )
     write_registration(folder, named)
-    return Signed(folder, files, records, ids, group)
+    return Signed(folder, files, records, tuple(ids), group, model, clustering)
 
 
 def _put_parts(node, payloads, group, key, *, options=None, model=PORTRAITS_SHA256, public=True):
+    """Yield the ids of the model and of the clustering, and then those of the parts."""
+
     def stage(kind, inputs, details, artifact=ABSENT):
         pairs = tuple(sorted((name, str(value)) for name, value in details.items()))
         return put(
@@ -122,6 +126,7 @@ def _put_parts(node, payloads, group, key, *, options=None, model=PORTRAITS_SHA2
         StageType.GENERATION, (training,), RECIPE.options.details() if options is None else options
     )
     clustering = stage(StageType.CLUSTERING, (generation,), {})
+    yield from (training, clustering)
     for number, whole in enumerate(payloads):
         payload = whole if public else replace(whole, perceptual=None, seed=None)
         _, header = make_batch(

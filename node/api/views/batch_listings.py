@@ -7,7 +7,7 @@ training a model.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -20,7 +20,6 @@ from ....consensus.state import StageEntry
 from ....consensus.withhold_or_erase_requests import FileState
 from ...index.chain_index import Place, RecordPlace
 from ...proofs.batch_cache import CachedBatch
-from ...proofs.related_statements import RelatedStatements
 from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
@@ -196,20 +195,16 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
-    _, opened = _open(snapshot, batch)
-    chain = snapshot.chain
-    states = [snapshot.files.state(chain, digest) for digest in opened.records.file_hashes()]
-
-    def indices(wanted: FileState, named: Collection[int | None]) -> list[int]:
-        return [
-            index for index, state in enumerate(states) if state is wanted or index in named or None in named
-        ]
-
-    return {
-        "batch": batch.hex(),
-        "withdrawn": indices(FileState.WITHDRAWN, RelatedStatements(chain).withdrawals(batch)),
-        "erased": indices(FileState.ERASED, chain.erasures_of(batch)),
-    }
+    place, opened = _open(snapshot, batch)
+    chain, records = snapshot.chain, opened.records
+    named = chain.erasures_of(batch)
+    withdrawn = RevocationReader(chain, snapshot.state).withdrawn_images(place, records.pixel_hashes())
+    erased = (
+        index
+        for index, digest in enumerate(records.file_hashes())
+        if index in named or None in named or snapshot.files.state(chain, digest) is FileState.ERASED
+    )
+    return {"batch": batch.hex(), "withdrawn": list(withdrawn), "erased": list(erased)}
 
 
 def _clusters(records: Records) -> Iterator[int]:

@@ -28,7 +28,7 @@ from ..batch.batch_rejection import BatchRejected
 from .audit import Audit
 from .batch_folder import IMAGES, FolderImage, FolderImages, find_folder_batch, is_fetched_part, is_misnamed
 from .batch_labels import check_labels
-from .batch_member_audit import is_file_of, is_shown_gone, member_audit, own_claim
+from .batch_member_audit import is_file_of, is_proven_gone, member_audit, own_claim
 from .batch_result import BatchAudit, ImageProblem
 from .bulk_audit import GROUP_MAX, Audited, audit_each
 from .bulk_inputs import each_input
@@ -264,15 +264,14 @@ class _BatchCheck:
         if self._files is not None:
             file = job.file
             if file is None or file.image is None or not is_file_of(file.image, record):
-                self._note_absent(job, file)
+                await self._note_absent(job, file)
                 return None
             name, image = file.name, file.image
         audit = member_audit(member, asked, image, is_trusted=self._auditor.trusted is not None)
         if job.asked is not None and asked is None:
             self._note(ImageProblem.INVALID, name)
             return replace(job.asked, name=name, problem=ImageProblem.INVALID)
-        # A bare pixel hash is also judged as ever, by its oldest registration.
-        if asked is not None and asked.result in (_PROBLEMS if image is None else {Result.FAILED}):
+        if asked is not None and asked.result is Result.FAILED:
             audit = replace(asked, image=image)
         reproduction = await self._regenerator.check_record(
             await self._regenerator.open_part(member.part.provenance, member.part.seed),
@@ -306,16 +305,23 @@ class _BatchCheck:
             audit = _with_problem(audit, ImageProblem.RELABELLED, f"its labels were changed: {changed}")
         return Audited(name=name, audit=audit.with_reproduction(found), problem=next(iter(problems), None))
 
-    def _note_absent(self, job: _Job, instead: FolderImage | None) -> None:
+    async def _note_absent(self, job: _Job, instead: FolderImage | None) -> None:
         if instead is not None:
             self._strays.append(instead)
-        if _may_be_absent(job):
+        if await self._may_be_absent(job):
             self._counts["excused"] += 1
         else:
             self._absent[job.member.stem] = (
                 job.member.record.pixel_hash,
                 None if instead is None else instead.name,
             )
+
+    async def _may_be_absent(self, job: _Job) -> bool:
+        """Return whether an image was withdrawn or erased. A node must show the signed statement."""
+        client = self._auditor.client
+        if client is None or job.asked is None:
+            return job.member.is_withdrawn or job.member.is_erased
+        return await is_proven_gone(client, job.member, job.asked.audit, self._auditor.keeper)
 
     def _report_strays(self) -> None:
         """Report the files that are not in their places, and then the images that are nowhere in the folder."""
@@ -359,13 +365,6 @@ class _BatchCheck:
         if self._auditor.on_image is not None:
             prefix = "" if self._files is None else f"{self._files.path}/"
             self._auditor.on_image(replace(item, name=prefix + item.name))
-
-
-def _may_be_absent(job: _Job) -> bool:
-    """Return whether an image was withdrawn or erased. A node must show the signed statement."""
-    if job.asked is None:
-        return job.member.is_withdrawn or job.member.is_erased
-    return is_shown_gone(job.member, job.asked.audit)
 
 
 def _with_problem(audit: Audit, problem: ImageProblem, text: str) -> Audit:

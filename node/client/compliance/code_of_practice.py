@@ -12,6 +12,7 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
+from ....media.files.image_finder import join_names
 from ....media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
@@ -60,7 +61,7 @@ class ComplianceFacts:
     """The facts about a batch from which its compliance report is computed."""
 
     story: Provenance
-    """The verified provenance of the batch's first image."""
+    """The verified provenance of the batch, with the record of the first image of the sample."""
     against: str
     """What the audit found wrong with the batch's registration; empty if the registration is valid."""
     images: Sequence[ImageMarks]
@@ -69,6 +70,8 @@ class ComplianceFacts:
     """Whether nodes may serve the batch's files."""
     signs_results: bool = True
     """Whether the node's detector for AI-generated images signed its result validly, as measure 2.1.2 requires."""
+    withdrawn: Sequence[str] = ()
+    """The names of the batch's withdrawn images."""
 
 
 def judge_measures(batch: ComplianceFacts) -> Iterator[Measure]:
@@ -136,8 +139,7 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
         number="1.1.3",
         name="fingerprint or log",
         state=MeasureState.NOT_DONE if batch.against else MeasureState.DONE,
-        by=batch.against
-        or f"Registered in block {provenance.height} by {provenance.author_name or provenance.author.hex()}.",
+        by=batch.against or _registered(batch),
         command=audit,
         is_optional=True,
     )
@@ -152,6 +154,14 @@ def _marking(batch: ComplianceFacts) -> Iterator[Measure]:
         is_optional=True,
     )
     yield Measure(number="1.4", name="visible label", state=MeasureState.YOURS, by="", is_optional=True)
+
+
+def _registered(batch: ComplianceFacts) -> str:
+    provenance = batch.story
+    text = f"Registered in block {provenance.height} by {provenance.author_name or provenance.author.hex()}."
+    if batch.withdrawn:
+        text += f" These images were withdrawn, and were not examined: {join_names(batch.withdrawn)}."
+    return text
 
 
 def _earlier_marks(batch: ComplianceFacts) -> Measure:

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import io
 import json
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from ....consensus.payloads import ImageBatch
-from ....consensus.statement import BatchHeader, Statement
+from ....consensus.audit.combine_registrations import Result
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.watermark.trustmark_reader import TrustMarkReader
-from ..auditing.audit import Result, audit_hash
+from ..auditing.registered_batch import read_registered_batch
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, RefusedError, UsageError
 from ..base.node_requests import NotANode
 from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
@@ -24,7 +26,7 @@ from .image_checks import CopyTracer, check_image_marks
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ....consensus.audit.extract_provenance import Provenance
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.marks.facts.trust_lists import TrustLists
     from ..auditing.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
@@ -39,6 +41,8 @@ class Compliance:
 
     batch: bytes
     measures: tuple[Measure, ...]
+    withdrawn: tuple[str, ...] = ()
+    """The images that are withdrawn according to the node, named as `fetch` names them."""
 
     @property
     def missing(self) -> tuple[Measure, ...]:
@@ -80,6 +84,7 @@ class Compliance:
             "trial_only": bool(self.trial_only),
             "verdict": self.verdict,
             "measures": measures,
+            "withdrawn": list(self.withdrawn),
         }
 
 
@@ -105,41 +110,43 @@ async def check_compliance(
         )
     if originals is not None and images is None:
         raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
-    payload, header = await _open_batch(client, batch)
-    provenance, registration_problem = await _verify(client, batch, payload, trusted, keeper)
-    count = len(payload.records)
-    size = min(sample, count)
-    chosen = [payload.records[number * count // size] for number in range(size)]
-    details = () if provenance.model is None else provenance.model.stage.details
-    is_published = Publication.of(public=header.public, model_details=details) is Publication.PUBLISHED
-    reader = trustmarks or TrustMarkReader(None)
-    tracer = CopyTracer(
-        client=client,
-        batch=batch,
-        has_perceptual_hashes=header.public,
-        trusted=trusted,
-        keeper=keeper,
-        trustmarks=reader,
-    )
-    found = check_image_marks(
-        client,
-        chosen,
-        header,
-        folder=images,
-        trust=trust,
-        trustmarks=reader,
-        originals=originals,
-        tracer=None if is_published else tracer,
-    )
+    registered = await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
+    members = await in_thread(lambda: list(registered.images()))
+    withdrawn = tuple(member.stem for member in members if member.is_withdrawn)
+    chosen = _sample(members, sample)
+    is_published = registered.provenance.publication is Publication.PUBLISHED
+    reader, found = trustmarks or TrustMarkReader(None), []
+    for part, of_part in groupby(chosen, key=lambda member: member.part):
+        header = part.provenance.header
+        tracer = CopyTracer(
+            client=client,
+            batch=part.id,
+            has_perceptual_hashes=header.public,
+            trusted=trusted,
+            keeper=keeper,
+            trustmarks=reader,
+        )
+        marks = check_image_marks(
+            client,
+            [member.record for member in of_part],
+            header,
+            folder=images,
+            trust=trust,
+            trustmarks=reader,
+            originals=originals,
+            tracer=None if is_published else tracer,
+        )
+        found += [item async for item in marks]
     facts = ComplianceFacts(
-        story=provenance,
-        against=registration_problem,
-        images=[item async for item in found],
+        story=replace(chosen[0].part.provenance, record=chosen[0].record, record_index=chosen[0].index),
+        against=_objections(registered, len(withdrawn)),
+        withdrawn=withdrawn,
+        images=found,
         api=client.api,
         is_published=is_published,
         signs_results=await _signs_results(client),
     )
-    return Compliance(batch=batch, measures=tuple(judge_measures(facts)))
+    return Compliance(batch=batch, measures=tuple(judge_measures(facts)), withdrawn=withdrawn)
 
 
 async def _signs_results(client: NodeApi) -> bool:
@@ -157,31 +164,15 @@ async def _signs_results(client: NodeApi) -> bool:
         return False
 
 
-async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, BatchHeader]:
-    """Fetch a batch's payload and header by its id. Raise NotFoundError if there is no such batch."""
-    statement = Statement.decode(await client.statement_bytes(digest))
-    payload = statement.decode_payload()
-    if statement.id != digest or not isinstance(payload, ImageBatch) or statement.header.batch is None:
-        raise NotFoundError(
-            "no batch with this id was found", advice="use the id that `facechain submit` printed"
-        )
-    return payload, statement.header.batch
+def _objections(batch: RegisteredBatch, withdrawn: int) -> str:
+    """Say what is wrong with a batch's registration, or return "" if it stands."""
+    if batch.result is not Result.VERIFIED:
+        return "; ".join(reason.text for reason in batch.reasons)
+    return "every image of the batch was withdrawn" if withdrawn == len(batch) else ""
 
 
-async def _verify(
-    client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: TrustStore | None
-) -> tuple[Provenance, str]:
-    """Check that a batch is validly registered, by auditing its first image.
-
-    Return the image's provenance, and a text that says what is wrong with the registration (empty if nothing
-    is).
-    """
-    found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
-    for claim in found.claims:
-        if claim.story is not None and claim.story.batch == digest and claim.judged is not None:
-            reasons = claim.judged.reasons if claim.judged.result.value != Result.VERIFIED else ()
-            return claim.story, "; ".join(reason.text for reason in reasons)
-    raise NotFoundError(
-        "the batch is not in a block yet, or the node cannot prove it",
-        advice="try again after the next block, or ask another node",
-    )
+def _sample(images: Sequence[BatchMember], size: int) -> list[BatchMember]:
+    """Choose images evenly over a batch. Withdrawn and erased ones are left out, unless there are no others."""
+    kept = [image for image in images if not (image.is_withdrawn or image.is_erased)] or images
+    size = min(size, len(kept))
+    return [kept[number * len(kept) // size] for number in range(size)]

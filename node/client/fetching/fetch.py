@@ -15,7 +15,7 @@ from ....media.errors import FileRejected
 from ....media.files.image_finder import join_names
 from ....media.portraits.recipe import names_portraits
 from ..auditing.audit import audit_hash
-from ..auditing.batch_member_audit import is_shown_gone, own_claim
+from ..auditing.batch_member_audit import is_proven_gone
 from ..auditing.registered_batch import read_registered_batch
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ExitCode, RefusedError, UsageError
@@ -122,13 +122,11 @@ async def _confirm_gone(client: NodeApi, image: BatchMember, keeper: TrustStore 
     found = await audit_hash(
         client, image.record.pixel_hash, trusted=image.part.provenance.network_id, keeper=keeper
     )
-    claim = own_claim(image, found)
-    if claim is not None and claim.voucher is not None and is_shown_gone(image, found):
-        return
-    raise CheckFailedError(
-        f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
-        advice="ask another node",
-    )
+    if not await is_proven_gone(client, image, found, keeper):
+        raise CheckFailedError(
+            f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
+            advice="ask another node",
+        )
 
 
 def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:

@@ -64,6 +64,8 @@ class FetchedBatch:
         """The exit code of `facechain fetch`."""
         if self.failed:
             return ExitCode.FAILED
+        if len(self.withdrawn) == self.registered:
+            return ExitCode.WITHDRAWN
         if self.registration is Result.VERIFIED and (self.missing or not self.images):
             return ExitCode.NOT_FOUND
         return self.registration.exit_code
