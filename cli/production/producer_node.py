@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.rounds import Round
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.unattended import UnattendedSubmitter
 
 EVERY_DAYS_MAX: Final = 366
 
@@ -87,11 +88,44 @@ def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
     )
 
 
+@dataclass(frozen=True, slots=True)
+class RoundDelivery:
+    """Registers each round's folder at the node of `target`."""
+
+    target: SubmissionTarget
+    submitter: UnattendedSubmitter
+
+    def __call__(self, path: Path) -> SubmissionReceipt:
+        from ...node.client.base.api_tokens import ask_node
+
+        return ask_node(self.target.api, self.target.data_dir, partial(self.submitter.submit, path=path))
+
+
+def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
+    """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
+    from ...consensus.enums_and_permissions import StageType
+    from ...gan.provenance_records import find_label
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.batch.provenance_stages import read_stage_list
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.withdrawn_models import check_planned_model
+
+    records, statement = producer.source.stages, producer.description.options.model_statement
+    stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
+    check = partial(
+        check_planned_model,
+        outbox=Outbox.of(target.data_dir),
+        author=author,
+        stages=stages,
+        model=statement or find_label(records, StageType.TRAINING),
+    )
+    ask_node(target.api, target.data_dir, check)
+
+
 def open_delivery(
     target: SubmissionTarget, key: str, *, wait: int, private: bool, encrypt: bool
-) -> Callable[[Path], SubmissionReceipt]:
+) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
-    from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.statement_signing import known_network
     from ...node.client.submitting.unattended import UnattendedSubmitter
@@ -104,14 +138,14 @@ def open_delivery(
         timeout_seconds=target.timeout,
         on_warning=lambda warning: _log(f"warning: {warning}"),
     )
-    return lambda path: ask_node(target.api, target.data_dir, lambda client: submitter.submit(client, path))
+    return RoundDelivery(target, submitter)
 
 
 def run_rounds(
     producer: BatchProducer,
     out: Path,
     schedule: Schedule,
-    deliver: Callable[[Path], SubmissionReceipt] | None,
+    deliver: RoundDelivery | None,
     *,
     as_json: bool,
 ) -> None:
@@ -129,6 +163,10 @@ def run_rounds(
         passing_errors=(CheckFailedError, NotFoundError, RefusedError, UnreachableError),
         on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}"),
     )
+    if deliver is not None:
+        node = replace(
+            node, check_model=partial(check_model, producer, deliver.target, deliver.submitter.key.public)
+        )
     for finished in node.run():
         with suppress(OSError):  # the log may be on a disk that is full
             _print_round(finished, as_json=as_json)

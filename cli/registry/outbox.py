@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from ..common.hexadecimal import read_hash
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import columns, emit, facts, plain, say
 from ..errors import NotFoundError
@@ -69,6 +70,28 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     state = _summary(group)["state"]
     group.drop()
     say(f"dropped {group.path.name}, which was {state}")
+
+
+@outbox.command(epilog=examples("facechain outbox forget 9d3e…01"))
+@click.argument("stages", metavar="STAGE...", nargs=-1, required=True)
+@data_dir_option
+def forget(*, stages: tuple[str, ...], data_dir: DataDir) -> None:
+    """Forget a withdrawn model or data set, so that the next batch registers it anew.
+
+    Batches reuse the stages that you signed before, and are refused if one of these was withdrawn. The refusal
+    names the STAGE. Forget it only if the reason for the withdrawal does not apply to new images. Earlier images
+    stay withdrawn.
+    """
+    from ...node.client.marking.manage_queued_images import forget_stage
+    from ...node.client.submitting.outbox import Outbox
+
+    for stage in [read_hash("STAGE", text) for text in stages]:
+        if not forget_stage(Outbox.of(data_dir), stage):
+            raise NotFoundError(
+                f"the outbox in {data_dir.root} has no stage {stage.hex()}",
+                advice="use the data directory of the command or service that was refused",
+            )
+        say(f"forgot stage {stage.hex()}; the next batch that needs it registers it anew")
 
 
 def _summary(group: OutboxBatch) -> dict[str, Any]:

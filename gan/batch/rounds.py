@@ -151,6 +151,8 @@ class ProducerNode(Generic[ReceiptT]):
     folder: RoundsFolder
     deliver: Callable[[Path], ReceiptT] | None
     """Registers a batch folder, or raises. With None, the folders are left for a later run to deliver."""
+    check_model: Callable[[], object] = lambda: None
+    """Raises if a new batch could not be registered. The round then waits, and nothing is generated meanwhile."""
     every_seconds: float = 0
     """The time from the start of one round to the start of the next. Missed rounds are not made up for."""
     batches: int | None = None
@@ -158,7 +160,7 @@ class ProducerNode(Generic[ReceiptT]):
     keep: int | None = None
     """How many delivered batches to keep, or None for all."""
     passing_errors: tuple[type[Exception], ...] = ()
-    """The errors of `deliver` that waiting can cure."""
+    """The errors of `deliver` and `check_model` that waiting can cure."""
     on_wait: Callable[[Exception], object] = lambda _: None
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
@@ -181,8 +183,10 @@ class ProducerNode(Generic[ReceiptT]):
                     gc.collect()  # a round's charts are reference cycles, and the tuned collector seldom runs
 
     def _round(self, number: int) -> Round[ReceiptT]:
-        began, out, receipt = self.clock(), self.folder.of_round(number), None
-        was_written = out.exists()
+        out, receipt = self.folder.of_round(number), None
+        if not (was_written := out.exists()):
+            self._patiently(self.check_model)
+        began = self.clock()
         self._patiently(partial(self._make, out))
         if self.deliver is not None:
             try:

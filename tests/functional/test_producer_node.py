@@ -4,6 +4,7 @@ import errno
 import hashlib
 import json
 import re
+import shutil
 import signal
 from contextlib import ExitStack
 from dataclasses import replace
@@ -14,12 +15,14 @@ from urllib.request import urlopen
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.payloads import Retract
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from facechain.node.client import NodeClient
-from support.chain import STRANGER, SUBMITTER
+from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.onnx_generators import write_portraits
+from support.portrait_batches import put
 from support.statements import rotation
 from support.submitting import serve
 
@@ -239,3 +242,31 @@ def test_options_that_do_not_fit_rounds_are_refused_at_once(capsys):
     }.items():
         code, message = failure(capsys, *COMMAND, *options.split())
         assert (code, words in message, Path("out").exists()) == (3, True, False), message
+
+
+def withdraw_model(node, receipt):
+    stage = next(item["id"] for item in receipt["stages"] if item["label"] == "training")
+    put(node, Retract(target=bytes.fromhex(stage), record=None, reason="a leak"), key=ADMIN)
+    return stage
+
+
+def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, keeper):
+    (first,), _ = produce("--batches", "1", "--model", "m")
+    stage, seen = withdraw_model(keeper, first["receipt"]), []
+    clock.actions = [lambda: seen.extend(folders()), lambda: run(["outbox", "forget", stage])]
+    (second,), log = produce("--batches", "2", "--model", "m")
+    assert (seen, log.count(f"(stage {stage}) was withdrawn by")) == (["batch-000001"], 1)
+    assert withdraw_model(keeper, second["receipt"]) != stage
+    assert len(produce("--batches", "3", "--model", "m", "--model-version", "2")[0]) == 1
+
+
+def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, keeper):
+    (first,), _ = produce("--batches", "1", "--model", "m")
+    produce("--batches", "2", "--model", "m", "--no-submit")
+    stage = withdraw_model(keeper, first["receipt"])
+    made, log = produce("--batches", "2", "--model", "other")
+    assert (made, len(registered(keeper))) == ([], 4)
+    assert "another model, delete out/batch-000002" in log
+    shutil.rmtree("out/batch-000002")
+    assert "with another --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
+    assert len(produce("--batches", "2", "--model", "other")[0]) == 1

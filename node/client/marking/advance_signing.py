@@ -18,8 +18,9 @@ from ....consensus.enums_and_permissions import Kind
 from ..base.asyncio_bridge import in_thread
 from ..batch.provenance_stages import MODEL_LABEL
 from ..submitting.batch_splitting_and_receipts import part_header, split
-from ..submitting.outbox import Outbox
+from ..submitting.outbox import Draft, Outbox
 from ..submitting.statement_signing import sign_now, status_if_held
+from ..submitting.withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
 
@@ -50,6 +51,8 @@ class AdvanceSigner:
         self._api = api
         self._key = key
         self._genesis = genesis
+        self.withdrawn: dict[BatchKey, ModelWithdrawnError | None] = {}
+        """For each kind of image that `sign` has met, why it signed none of them, or None if it did."""
 
     async def sign(self) -> None:
         """Sign registrations for all unsent images in the queue, and save them in place of those signed before."""
@@ -59,6 +62,10 @@ class AdvanceSigner:
         rows = []
         for batch, last, images in unsent:
             draft, records, looks = draft_of(batch, images, self._key.public)
+            if batch.kind not in self.withdrawn:
+                self.withdrawn[batch.kind] = await self._refusal(draft)
+            if self.withdrawn[batch.kind] is not None:
+                continue
             (stage,) = (item.payload({}) for item in draft.stages)
             if stage.encode() not in stages:
                 stages[stage.encode()] = await self._stage(stage, sequences)
@@ -70,6 +77,16 @@ class AdvanceSigner:
                 signed[f"part-{part.index:04d}"] = await self._sign(part.payload, next(sequences), header)
             rows += [(batch.id, last, len(images), slot, item.encode()) for slot, item in signed.items()]
         await in_thread(self._save, rows)
+
+    async def _refusal(self, draft: Draft) -> ModelWithdrawnError | None:
+        ids = known_stages(
+            Outbox(self._queue.folder), self._genesis.network_id, self._key.public, draft.stages
+        )
+        try:
+            await check_models(self._api, draft.stages, ids, named_stages(draft))
+        except ModelWithdrawnError as error:
+            return error
+        return None
 
     def _unsent(self) -> list[tuple[PendingBatch, int, list[tuple[Record, bytes]]]]:
         """Group the queued images that are not sent yet into batches, without changing the queue.

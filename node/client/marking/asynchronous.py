@@ -289,7 +289,7 @@ class AsyncMarkingClient:
 
         marked = await in_thread(work)
         await parts.courier.sign_in_advance()
-        if reason := parts.courier.missing_role:
+        if reason := parts.courier.missing_role or parts.courier.withdrawal_of(request.model):
             return replace(marked, notes=(*marked.notes, f"Its registration waits: {reason}."))
         return marked
 
@@ -354,8 +354,8 @@ class AsyncMarkingClient:
 
         Raises:
             UsageError: `wait` is more than the client's `confirmations`.
-            RefusedError: the node refuses the key or the token, or the daily quota is used up. The images
-                stay on disk.
+            RefusedError: the node refuses the key or the token, the daily quota is used up, or a model was
+                withdrawn. The images stay on disk.
             CheckFailedError: the timeout expired.
         """
         parts = self._open

@@ -20,13 +20,13 @@ from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import CheckFailedError
 from ..base.low_level_client import POLL_SECONDS
+from ..submitting.outbox import Outbox
 from ..submitting.pending_erasures import PendingErasures, WaitingImage
 from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import QueueKey, QueueSender
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
-    from ..submitting.outbox import Outbox
     from ..submitting.withdrawal_targets import WithdrawalTarget
 
 
@@ -76,6 +76,12 @@ async def deliver_backlog(
                         advice="the node has them; run the same command again to keep waiting",
                     )
                 await asyncio.sleep(POLL_SECONDS)
+
+
+def forget_stage(outbox: Outbox, statement: bytes) -> bool:
+    """Forget a stage in `outbox` and in the queues of all marking clients. Return whether any of them knew it."""
+    queues = (Outbox(folder) for _, folder in queue_folders(outbox.root.parent))
+    return sum(each.forget_stage(statement) for each in (outbox, *queues)) > 0
 
 
 def queued_images(outbox: Outbox, target: WithdrawalTarget) -> list[WaitingImage]:

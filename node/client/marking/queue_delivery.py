@@ -27,6 +27,7 @@ from ..submitting.outbox import Outbox
 from ..submitting.pending_erasures import PendingErasures
 from ..submitting.statement_signing import check_network, status_if_held
 from ..submitting.submitter import Submitter
+from ..submitting.withdrawn_models import ModelWithdrawnError
 from .advance_signing import AdvanceSigner, use_advance_signatures
 from .already_marked_files import check_resent_files
 from .batch_drafts import keep_in_outbox
@@ -36,6 +37,7 @@ from .queue_move_after_key_rotation import KeyLineage, take_over
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.params import Genesis
+    from ....media.marks.generator_model import Model
     from ..base.low_level_client import NodeApi
     from .queue import BatchKey, ImageQueue, PendingBatch
 
@@ -46,7 +48,7 @@ FIRST_RETRY_SECONDS: Final = 5.0
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
 ALARM_SECONDS: Final = 60.0
-"""Seconds between repeats of the logged error that the signing key is not authorised to register images."""
+"""Seconds between repeats of the logged error that images cannot be registered until somebody acts."""
 ADVANCE_SECONDS: Final = 5.0
 """How many seconds a call of `mark` may spend on signing the queued registrations before it returns its image."""
 REFERENCES_BYTES: Final = 4 * 2**20
@@ -102,6 +104,7 @@ class QueueSender:
         self._genesis: Genesis | None = None
         self._reported_at: float | None = None
         self._warned: set[str] = set()
+        self._withdrawn: dict[BatchKey, ModelWithdrawnError | None] = {}
         self.lineage = KeyLineage(queue.folder, api, key.public)
         self.problem: Exception | None = None
         """The error from the last attempt to send the queued images to the node; None if that attempt succeeded."""
@@ -115,6 +118,17 @@ class QueueSender:
         if isinstance(self.problem, NodeRefused) and self.problem.code == NO_ROLE:
             return f"the key may not register images; {self.problem.advice or 'ask an administrator'}"
         return None
+
+    def withdrawal_of(self, model: Model) -> str | None:
+        """Return why queued images of `model` are not registered, if its stage was withdrawn at the last attempt."""
+        errors = (error for kind, error in self._withdrawn.items() if kind.model == model)
+        return next((error.message for error in errors if error is not None), None)
+
+    @property
+    def _obstacle(self) -> str | None:
+        """Why images are not registered, with advice, if waiting alone will not help."""
+        errors = (str(error) for error in self._withdrawn.values() if error is not None)
+        return self.missing_role or next(errors, None)
 
     @property
     def _interval_ms(self) -> int | None:
@@ -146,7 +160,7 @@ class QueueSender:
                 self._reported_at = None
             except Exception as error:  # noqa: BLE001 - delivery must be retried after any error
                 self.problem = error
-                pause = ALARM_SECONDS if self.missing_role else REPORT_SECONDS
+                pause = ALARM_SECONDS if self._obstacle else REPORT_SECONDS
                 if self._reported_at is None or clock() > self._reported_at + pause:
                     self._reported_at = clock()
                     self.report(str(error))
@@ -171,13 +185,11 @@ class QueueSender:
     def report(self, reason: str) -> None:
         """Log why the queued images could not be registered.
 
-        An unauthorised signing key is logged as an error. Any other `reason` is logged as a warning.
+        An unauthorised signing key or a withdrawn model is logged as an error, and any other `reason` as a warning.
         """
-        if self.missing_role:
+        if obstacle := self._obstacle:
             _log.error(
-                "Marked images are NOT being registered: %s. They stay in %s",
-                self.missing_role,
-                self._queue.folder,
+                "Marked images are NOT being registered: %s. They stay in %s", obstacle, self._queue.folder
             )
         else:
             _log.warning("Marked images stay in %s and will be sent later: %s", self._queue.folder, reason)
@@ -199,7 +211,9 @@ class QueueSender:
             return
         try:
             async with asyncio.timeout(ADVANCE_SECONDS), self._signing:
-                await AdvanceSigner(self._queue, self._api, self._key.open(), await self._network()).sign()
+                signer = AdvanceSigner(self._queue, self._api, self._key.open(), await self._network())
+                await signer.sign()
+                self._withdrawn |= signer.withdrawn
         except (ReportedError, OSError) as error:
             reason = str(error) or "the node did not answer in time"
             _log.warning("The registrations of marked images could not be signed in advance: %s", reason)
@@ -272,6 +286,9 @@ class QueueSender:
                 delivered[batch] = await self._deliver(batch)
             except (RefusedError, UsageError) as error:
                 refused[batch.kind] = error
+        self._withdrawn = {
+            kind: error for kind, error in refused.items() if isinstance(error, ModelWithdrawnError)
+        }
         return delivered, list(refused.values())
 
     async def _deliver(self, batch: PendingBatch) -> int:

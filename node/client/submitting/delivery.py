@@ -43,6 +43,7 @@ from .thumbnails_and_privacy_warnings import (
     publication_of,
     send_references,
 )
+from .withdrawn_models import check_models, known_stages, named_stages
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -233,6 +234,7 @@ class BatchDelivery:
         Statements that the node already has are skipped.
         """
         ids: dict[str, bytes] = {}
+        self._are_models_checked = False
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
             await self._submit_stage(stage, item, ids)
@@ -248,9 +250,11 @@ class BatchDelivery:
         encoded = payload.encode()
         kept = self._group.statement(item.slot)
         known = self._outbox.stage_id(network, author, encoded)
+        # A registered batch keeps its stages, even if the outbox has since forgotten or replaced them.
+        own = self._earlier_ids.get(item.slot) if self._was_complete else None
 
         async def others() -> Sequence[bytes]:
-            return () if known is None else (known,)
+            return [other for other in dict.fromkeys((own, known)) if other is not None]
 
         await self._ensure_submitted(
             item,
@@ -261,7 +265,7 @@ class BatchDelivery:
         )
         if item.id is not None:
             ids[item.label] = item.id
-            if known != item.id:
+            if item.id not in {known, own}:
                 await in_thread(self._outbox.keep_stage, network, author, encoded, item.id)
 
     async def _submit_part(self, part: Part, item: StatementProgress, ids: dict[str, bytes]) -> None:
@@ -352,6 +356,7 @@ class BatchDelivery:
                 if await self._is_held(item, other):
                     item.reused = True
                     return None
+            await self._check_models()
             await self._check_not_withdrawn(item, payload)
             if statement is None:
                 statement = await self._sign(item.slot, payload, header)
@@ -366,6 +371,16 @@ class BatchDelivery:
             f"{item.label} could not get a sequence number, because another program keeps signing with the same key",
             advice="wait for that program to finish, or use another key",
         )
+
+    async def _check_models(self) -> None:
+        """Raise ModelWithdrawnError if the batch would name a withdrawn model or withdrawn training data."""
+        if self._are_models_checked:
+            return
+        stages = self.draft.stages
+        ids = await in_thread(known_stages, self._outbox, self.genesis.network_id, self._keys[0], stages)
+        ids |= {item.label: item.id for item in self._stage_items if item.id is not None}
+        await check_models(self._client, stages, ids, named_stages(self.draft))
+        self._are_models_checked = True
 
     async def _check_not_withdrawn(self, item: StatementProgress, payload: AnyPayload) -> None:
         """Raise BatchWithdrawn if the statement was sent before, and sending it again could undo a withdrawal."""

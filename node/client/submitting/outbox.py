@@ -29,6 +29,7 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.base.errors import DecodeError
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.files.atomic_write import Durability, sync_folder, write_file
 from ....media.files.locks import file_lock
@@ -310,6 +311,28 @@ class Outbox:
         Later batches with the same step (`payload`) can then refer to that statement instead of repeating it.
         """
         write_durably(self._stage_path(network, author, payload), statement.hex().encode("ascii"))
+
+    def forget_stage(self, statement: bytes) -> bool:
+        """Make unfinished and later batches sign a stage anew, instead of naming the statement with this id.
+
+        Return whether the outbox knew that statement.
+        """
+        files = [
+            path
+            for path in (self.root / "stages").glob("[0-9a-f]*")
+            if path.read_bytes() == statement.hex().encode("ascii")
+        ]
+        for group in self.groups():
+            with suppress(CheckFailedError, DecodeError):  # a damaged batch cannot be sent
+                if not (group.receipt() or {}).get("complete"):
+                    signed = {
+                        path: group.statement(path.stem) for path in group.path.glob("stage-*.statement")
+                    }
+                    files += (path for path, stage in signed.items() if stage and stage.id == statement)
+        for path in files:
+            path.unlink(missing_ok=True)
+            sync_folder(path.parent)
+        return bool(files)
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
         from ....consensus.base.hashing import sha256

@@ -23,6 +23,7 @@ from .key_rotation_lookup import predecessors
 from .lost_batches import is_final, lost_batches
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
+from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -112,15 +113,28 @@ class Submitter:
             on_progress=self.on_progress,
             lineage=self.lineage,
         )
-        with group.locked():
-            try:
-                await self._check_unsent(group)
-                return await delivery.run(wait=wait)
-            except ClientError as error:
-                receipt = delivery.receipt
-                is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
-                self.on_failure(error, receipt if is_begun else None)
-                raise
+        try:
+            with group.locked():
+                return await self._run(delivery, group, wait)
+        except ModelWithdrawnError as error:
+            if folder is not None and group.statement("part-0000") is None:
+                group.drop()  # so that the images can be submitted with another model
+            elif group.draft().path:  # a marking client's batch has none
+                error.advice = (
+                    f"{error.advice}. The batch from {group.draft().source} is kept for `facechain submit --resume`; "
+                    f"to give it up or to change its model, run `facechain outbox drop {group.path.name}`"
+                )
+            raise
+
+    async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:
+        try:
+            await self._check_unsent(group)
+            return await delivery.run(wait=wait)
+        except ClientError as error:
+            receipt = delivery.receipt
+            is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
+            self.on_failure(error, receipt if is_begun else None)
+            raise
 
     async def _check_unsent(self, group: OutboxBatch) -> None:
         if group.receipt() is not None:

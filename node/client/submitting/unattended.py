@@ -14,6 +14,7 @@ from .key_rotation_lookup import predecessors
 from .outbox import Draft, Outbox, OutboxBatch
 from .planning import DraftOptions, load_batch
 from .submitter import DeliveryOptions, Submitter, resume_batches
+from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -71,11 +72,15 @@ class UnattendedSubmitter:
             client=client, outbox=self.outbox, open_key=lambda: self.key, lineage=lineage, **delivery
         )
         wait = max(self.options.get("wait", 0), 1)
-        if begun := await in_thread(self._begun, folder.manifest_hash):
-            receipt = await submitter.deliver(begun, wait=wait, folder=folder)
-        else:
-            options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
-            receipt = await submitter.submit(folder, **options)
+        try:
+            if begun := await in_thread(self._begun, folder.manifest_hash):
+                receipt = await submitter.deliver(begun, wait=wait, folder=folder)
+            else:
+                options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
+                receipt = await submitter.submit(folder, **options)
+        except ModelWithdrawnError as error:
+            error.advice = f"{error.advice}. Before you start the producer with another model, delete {path}"
+            raise
         if failed := receipt.objects.get("failed"):
             raise RefusedError(f"{failed} files of {path} are not uploaded yet: {receipt.objects['skipped']}")
         for warning in receipt.warnings:

@@ -1,0 +1,141 @@
+"""Refuses to register images under a model or training data that was withdrawn.
+
+The outbox remembers the stages that a key has signed, and later batches name them again. If such a stage is
+withdrawn, so is every image that names it, from its first moment and for good. The check guards against the
+author's mistake, and therefore takes the node's word.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.audit.revocation import Cause
+from ....consensus.enums_and_permissions import Kind, StageType
+from ..base.errors import ClientError, NotFoundError
+from ..base.responses import Fields
+from ..batch.provenance_stages import is_statement_id
+from .lost_batches import BatchWithdrawn
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from ..batch.provenance_stages import StageDraft
+    from .outbox import Draft, Outbox
+
+_CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})
+_NAMES: Final = {StageType.TRAINING.label: "the model", StageType.DATASET.label: "the training data"}
+
+
+class ModelWithdrawnError(BatchWithdrawn):
+    """Images are not registered, because their model or its training data was withdrawn."""
+
+
+def named_stages(draft: Draft) -> list[str]:
+    """Return the labels or ids of the stages that the headers of a batch's parts name."""
+    named = (
+        *(model or draft.model for _, model in draft.models or ((0, None),)),
+        draft.clustering,
+        draft.filter,
+    )
+    return [name for name in named if name is not None]
+
+
+def known_stages(
+    outbox: Outbox, network: bytes, author: bytes, stages: Sequence[StageDraft]
+) -> dict[str, bytes]:
+    """Return by label the ids of those `stages` that `author` has submitted before, and would not sign again."""
+    ids: dict[str, bytes] = {}
+    for stage in stages:
+        with suppress(KeyError):  # it builds on a stage that is new
+            if known := outbox.stage_id(network, author, stage.payload(ids).encode()):
+                ids[stage.label] = known
+    return ids
+
+
+async def check_models(
+    client: NodeApi, stages: Sequence[StageDraft], ids: Mapping[str, bytes], named: Iterable[str]
+) -> None:
+    """Raise `ModelWithdrawnError` if an audit would report images that name these stages as withdrawn.
+
+    `named` has labels of `stages`, or ids. `ids` gives the id of each of `stages` that would be reused.
+    """
+    inputs = {stage.label: stage.inputs for stage in stages}
+    waiting, seen = list(named), set[str]()
+    withdrawn: dict[bytes, Fields] = {}
+    while waiting:
+        if (name := waiting.pop()) in seen:
+            continue
+        seen.add(name)
+        known = bytes.fromhex(name) if is_statement_id(name) else ids.get(name)
+        if known is None or (trail := await _trail(client, known)) is None:
+            waiting += inputs.get(name, ())
+        else:
+            withdrawn |= {step.hash("id"): step for step in _withdrawn_steps(trail)}
+    if withdrawn:
+        reasons = [await _describe(client, step) for step in withdrawn.values()]
+        raise ModelWithdrawnError(
+            f"{', and '.join(reasons)}; new images would be withdrawn too",
+            advice=_advice(list(withdrawn), are_own=withdrawn.keys() <= set(ids.values())),
+        )
+
+
+async def check_planned_model(
+    client: NodeApi, outbox: Outbox, author: bytes, stages: Sequence[StageDraft], model: str | None
+) -> None:
+    """Raise `ModelWithdrawnError` before a batch is generated, if it would be refused afterwards.
+
+    `model` is a label of `stages`, or an id. If the node does not answer, the batch may be made, since it is
+    checked again before it is signed.
+    """
+    if model is None:
+        return
+    try:
+        ids = known_stages(outbox, (await client.status()).network_id, author, stages)
+        await check_models(client, stages, ids, [model])
+    except ModelWithdrawnError:
+        raise
+    except ClientError:
+        return
+
+
+async def _trail(client: NodeApi, stage: bytes) -> Fields | None:
+    """Return what the node says about a stage and those that it builds on, or None if it is in no block."""
+    try:
+        return Fields.of("trail", await client.get(f"/v1/stages/{stage.hex()}/trail"))
+    except NotFoundError:
+        return None
+
+
+def _withdrawn_steps(trail: Fields) -> list[Fields]:
+    """Return the withdrawn models and training data that count against the stage at which `trail` starts."""
+    if trail.is_null("reasons") or not any(
+        item.text("cause") in _CAUSES for item in trail.objects("reasons")
+    ):
+        return []
+    steps = trail.objects("steps")
+    # An anonymised photograph names the batch of its stand-ins, but audits do not follow that input.
+    if any(step.hash("id") == trail.hash("id") and step.text("kind") != Kind.STAGE.label for step in steps):
+        return []
+    return [step for step in steps if step.flag("retracted") and step.text("step") in _NAMES]
+
+
+async def _describe(client: NodeApi, step: Fields) -> str:
+    """Say which stage was withdrawn, by whom and why. A stage's own withdrawal is the first of its reasons."""
+    trail = await _trail(client, step.hash("id"))
+    texts = () if trail is None else (item.text("text") for item in trail.objects("reasons"))
+    how = next(iter(texts), "it was withdrawn").removeprefix("it ")
+    return f"{_NAMES[step.text('step')]} {step.text('name')!r} (stage {step.hash('id').hex()}) {how}"
+
+
+def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:
+    listed = " ".join(stage.hex() for stage in withdrawn)
+    if not are_own:
+        return (
+            "make the batch again with another --model-statement or without one, or have the administrators "
+            f"run `facechain reinstate {listed}`"
+        )
+    return (
+        "use another model, or have the administrators reinstate the stage. If the model may still be used, "
+        f"run `facechain outbox forget {listed}`, so that it is registered anew"
+    )
