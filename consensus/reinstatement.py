@@ -10,10 +10,12 @@ Source: ``docs/protocol.md``, section "Version 3".
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
 from .base.errors import DecodeError
+from .base.hashing import sha256
 
 _TARGET: Final = struct.Struct(">32sI")
 _HEIGHTS: Final = struct.Struct(">QQ")
@@ -50,6 +52,11 @@ def split_targets(packed: bytes) -> tuple[Target, ...]:
         Target(statement=statement, record=None if record == WHOLE else record)
         for statement, record in _TARGET.iter_unpack(packed)
     )
+
+
+def hash_targets(targets: Iterable[Target]) -> bytes:
+    """Return the SHA-256 of the distinct targets in ascending order, by which clients recognise equal proposals."""
+    return sha256(b"".join(sorted({target.encode() for target in targets})))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

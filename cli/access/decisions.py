@@ -39,32 +39,41 @@ def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleA
     from ...node.client.administering.decisions import submit_decisions
 
     if not steps:
-        emit({"decisions": []}, as_json=signing.as_json, lines=["Nothing is left to do."])
-        return ExitCode.OK
+        return report_decisions(signing, [])
     author, payloads = signing.author(), [payload for _, payload in steps]
     decisions = signing.ask(
         lambda client: submit_decisions(
             client, author, payloads, wait=signing.wait, timeout_seconds=signing.timeout
         )
     )
-    results = [(what, item) for (what, _), item in zip(steps, decisions, strict=True)]
-    rows = [
-        ((item.proposal or b"").hex(), what, "failed" if item.failure else str(item.approvals or "submitted"))
-        for what, item in results
-    ]
-    content = {"decisions": [_as_json(what, item) for what, item in results]}
-    emit(content, as_json=signing.as_json, lines=columns(("PROPOSAL", "STEP", "DECISION"), rows))
-    waiting = [
+    code = report_decisions(signing, [(what, item) for (what, _), item in zip(steps, decisions, strict=True)])
+    if waiting := lacking_approvals(decisions):
+        say(f"Other administrators now run: facechain role approve {' '.join(waiting)}")
+    return code
+
+
+def lacking_approvals(decisions: Iterable[Decision]) -> list[str]:
+    """Return the ids of the proposals that other administrators must still approve."""
+    return [
         item.proposal.hex()
         for item in decisions
         if item.proposal and item.approvals and item.approvals.count < item.approvals.quorum
     ]
-    if waiting:
-        say(f"Other administrators now run: facechain role approve {' '.join(waiting)}")
+
+
+def report_decisions(signing: Signing, results: Sequence[tuple[str, Decision]], **more: object) -> int:
+    """Print how each (description, decision) stands, and return the exit code. `more` is added to the JSON."""
+    rows = [
+        ((item.proposal or b"").hex(), what, "failed" if item.failure else str(item.approvals or "submitted"))
+        for what, item in results
+    ]
+    lines = columns(("PROPOSAL", "STEP", "DECISION"), rows) if rows else ["Nothing is left to do."]
+    content = {"decisions": [_as_json(what, item) for what, item in results], **more}
+    emit(content, as_json=signing.as_json, lines=lines)
     for what, item in results:
         if item.failure:
             say(f"error: could not {what}: {item.failure}")
-    return ExitCode.REFUSED if any(item.failure for item in decisions) else ExitCode.OK
+    return ExitCode.REFUSED if any(item.failure for _, item in results) else ExitCode.OK
 
 
 def _as_json(what: str, item: Decision) -> dict[str, Any]:

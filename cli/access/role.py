@@ -161,8 +161,11 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
 @click.argument("proposal_id")
 @click.argument("more", nargs=-1)
+@click.option(
+    "--force", is_flag=True, help="Approve even if the proposer's key is revoked or reported as stolen."
+)
 @statement_options
-def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = ()) -> int:
+def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), force: bool = False) -> int:
     """Approve one or more proposals; `facechain role list` shows the ids."""
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import RoleApproval
@@ -170,6 +173,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = ()) -
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
     for proposal in proposals:
+        warn(signing.ask(partial(role_checks.check_proposer, proposal=proposal, force=force)))
         check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
         warn(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
     if more:
@@ -202,7 +206,9 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     if waiting:
         lines += [
             "",
-            *columns(("PROPOSAL", "ASKS FOR", "APPROVALS"), _proposal_rows(waiting, proposals.quorum)),
+            *columns(
+                ("PROPOSAL", "PROPOSER", "ASKS FOR", "APPROVALS"), _proposal_rows(waiting, proposals.quorum)
+            ),
         ]
     emit({**roles.content, "proposals": proposals.content["proposals"]}, as_json=as_json, lines=lines)
 
@@ -273,15 +279,24 @@ def _role_row(entry: RoleHolding) -> tuple[str, str, str, str, str]:
     return entry.role, entry.key.hex(), entry.name or "", spans, disputed
 
 
-def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, str, str]]:
+def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, str, str, str]]:
     return [
         (
             item.id.hex(),
+            "unknown" if item.proposer is None else item.proposer.hex()[:16],
             _proposed_change(item) + (f" ({item.note})" if item.note else ""),
-            f"{len(item.approvals)} of {quorum}",
+            _approval_status(item, quorum),
         )
         for item in proposals
     ]
+
+
+def _approval_status(item: Proposal, quorum: int) -> str:
+    if item.is_disputed:
+        return "DO NOT APPROVE: a thief's, its proposer's key is revoked as stolen"
+    if item.reported_stolen_in:
+        return "DO NOT APPROVE: may be a thief's, its proposer's key is reported as stolen"
+    return f"{item.counted} of {quorum}"
 
 
 def _proposed_change(item: Proposal) -> str:

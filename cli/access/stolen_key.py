@@ -9,20 +9,22 @@ import click
 
 from ..common.key_files_and_passphrases import public_key
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
-from ..common.output import columns, emit
+from ..common.output import columns, emit, say
 from ..common.submit_statement import Signing, read_target, statement_options
 from ..errors import ExitCode, UsageError
 from ..help_pages import USUAL, SectionedCommand
-from .decisions import checked, submit_all, warn
+from .decisions import checked, lacking_approvals, report_decisions, submit_all, warn
 
 if TYPE_CHECKING:
     from ...consensus.reinstatement import Target
+    from ...node.client.administering.revoking import Revocation
     from ...node.client.administering.stolen_key import SuspectStatement, Theft
     from ...node.client.base.responses import RoleHolding
     from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
     from ...node.settings.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
+_REVOKED: Final = "The key is revoked: neither it nor a successor holds a role."
 
 _suspect_since_option = click.option(
     "--suspect-since",
@@ -47,16 +49,55 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
 
     SUBJECT is the stolen key. Its successors are the keys to which it was rotated since that height. What all
     of them registered since then becomes disputed, and their attestations no longer count. If another
-    administrator has proposed the same, the command approves that. Repeat it until nothing is left to do.
+    administrator has proposed the same, the command approves that.
+
+    Each administrator of a quorum runs the command, until it says that the key is revoked. In the JSON, that is
+    `revoked`. The exit code is 0 also while approvals or a block are awaited, and 2 if the thief is a key ahead.
     """
+    from ...node.client.administering.revoking import revoke_stolen_key
     from ...node.client.administering.role_checks import check_stolen_roles
 
     theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
     proposals = [checked(item) for item in theft.revocations(note)]
+    if not proposals:
+        code = report_decisions(signing, [], revoked=True, still_held=[])
+        say(_REVOKED)
+        return code
     warn(signing.ask(lambda client: check_stolen_roles(client, proposals)))
-    return submit_all(
-        signing, [(f"revoke {item.role.label} {item.subject.hex()[:16]}", item) for item in proposals]
+    author, key = signing.author(), theft.keys[0]
+    done = signing.ask(
+        lambda client: revoke_stolen_key(
+            client, author, key, suspect_since, note=note, wait=signing.wait, timeout_seconds=signing.timeout
+        )
     )
+    held = [{"key": entry.key.hex(), "role": entry.role} for entry in done.theft.roles if entry.held]
+    results = [(f"revoke {item.role.label} {item.subject.hex()[:16]}", step) for item, step in done.steps]
+    code = report_decisions(signing, results, revoked=done.is_complete, still_held=held)
+    for line in [_REVOKED] if done.is_complete else _what_remains(done):
+        say(line)
+    return code or (ExitCode.FAILED if done.is_outrun else ExitCode.OK)
+
+
+def _what_remains(done: Revocation) -> list[str]:
+    theft = done.theft
+    held = ", ".join(f"{entry.role} of {entry.key.hex()[:16]}" for entry in theft.roles if entry.held)
+    lines = [f"NOT FINISHED. Still held: {held}." if held else "NOT FINISHED. Not every key is disputed yet."]
+    command = f"facechain role revoke-stolen {theft.keys[0].hex()} --suspect-since {theft.since} --wait 1"
+    if done.is_outrun and done.stops_rotations:
+        lines.append(
+            "The thief's rotations reach the blocks before they reach this node. Use the node of an honest "
+            f"producer, and run again: {command}"
+        )
+    elif lacking_approvals(step for _, step in done.steps):
+        lines.append(f"Other administrators now run, each with their --key: {command}")
+    else:
+        lines.append(f"Run again: {command}")
+    if not done.stops_rotations:
+        lines.append(
+            "Under protocol version 1, a proposal does not stop a key from rotating. If the thief keeps rotating, "
+            "first switch to a later version with `facechain network upgrade propose`."
+        )
+    return lines
 
 
 @click.command(epilog=examples("facechain role trace 6f1c…9a --suspect-since 1200"))
@@ -72,8 +113,14 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
     """
     theft = _trace(subject, suspect_since, api, data_dir)
     roles = [(entry.key.hex(), entry.role, _role_status(theft, entry)) for entry in theft.roles]
+    roles += [(entry.key.hex(), entry.role, "ABOUT TO GET IT by a rotation") for entry in theft.incoming]
     rows = [
-        (str(item.height), item.author.hex()[:16], item.kind, _summary(theft, item))
+        (
+            str(item.height),
+            item.author.hex()[:16],
+            "erasure" if item.erased else item.kind,
+            _summary(theft, item),
+        )
         for item in theft.statements
     ]
     content = {
@@ -88,7 +135,10 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
             }
             for entry in theft.roles
         ],
+        "pending_keys": list(dict.fromkeys(entry.key.hex() for entry in theft.incoming)),
         "statements": [item.content for item in theft.statements],
+        "batches": [batch.hex() for batch in theft.batches()],
+        "erasures": [str(item.erased) for item in theft.statements if item.erased],
         "to_reinstate": [str(target) for target in theft.wrongly_withdrawn()],
     }
     signed = (
@@ -97,6 +147,11 @@ def trace(*, subject: str, suspect_since: int, api: str, data_dir: DataDir, as_j
         else [f"Nothing was signed since block {theft.since}."]
     )
     emit(content, as_json=as_json, lines=[*columns(("KEY", "ROLE", "STATUS"), roles), "", *signed])
+    if theft.batches():
+        say(
+            "Revoking does not remove the files of these batches from the nodes. Look at each batch, and if it is "
+            "the thief's, run: facechain erase BATCH"
+        )
 
 
 @click.command(
@@ -147,8 +202,8 @@ def reinstate(
     """Propose to undo withdrawals of images, batches or stages.
 
     TARGET is an image file, its hash, the id of a batch or stage, or BATCH:N for record N of a batch, from 0.
-    A quorum of administrators must agree with `facechain role approve`. A target that is withdrawn again
-    meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
+    A quorum of administrators must agree, by running the same command or `facechain role approve`. A target
+    that is withdrawn again meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """
     from ...consensus.reinstatement import split_targets
     from ...node.client.administering.reinstating import (
@@ -213,6 +268,8 @@ def _role_status(theft: Theft, entry: RoleHolding) -> str:
 
 def _summary(theft: Theft, item: SuspectStatement) -> str:
     payload = item.payload.content
+    if item.erased is not None:
+        return f"the files of {item.erased}, which cannot be undone"
     if item.target is not None:
         status = "withdrawn" if item.withdrawn_by else "reinstated"
         if theft.is_rightly_withdrawn(item):

@@ -15,7 +15,10 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_account": "The roles are those for the next block.",
     "get_roles": "Lists every role that was ever granted, with its height intervals and the key's name. "
     "`held` refers to the next block, or to the block at `height`.",
-    "get_proposals": "Open proposals come first.",
+    "get_proposals": "Open proposals come first, and `pending` lists those in the mempool. Do not approve one that is "
+    "`disputed`, or whose `reported_stolen_in` names a proposal: a thief may have signed it. Reinstatements with "
+    "equal `targets_hash` would undo the same withdrawals.",
+    "get_account_statements": "`pending_rotation` is the key to which a statement in the mempool moves this key's roles.",
     "get_checkpoints": "Lists up to 200 blocks, down to the checkpoint in force or to the height `first`.",
     "get_upgrade": "`requests` are those made since the last decision.",
     "get_blocks": _NEXT_PAGE,

@@ -60,6 +60,29 @@ _SYNC: Final = {
     "eta_seconds": maybe(REAL),
 }
 _UPGRADE: Final = maybe(record(version=NUMBER, activation_height=NUMBER, known=FLAG))
+_PROPOSAL: Final = record(
+    id=HEX,
+    height=NUMBER,
+    proposer=HEX,
+    action=TEXT,
+    role=TEXT,
+    key=HEX,
+    encryption_key=maybe(HEX),
+    suspect_since=maybe(NUMBER),
+    note=TEXT,
+    name=maybe(TEXT),
+    quorum=maybe(NUMBER),
+    approvals=some(HEX),
+    approvals_counted=NUMBER,
+    approvals_needed=NUMBER,
+    target_count=maybe(NUMBER),
+    targets_hash=maybe(HEX),
+    open=FLAG,
+    void=FLAG,
+    disputed=FLAG,
+    reported_stolen_in=some(HEX),
+    effective_height=maybe(NUMBER),
+)
 _ROLE: Final = record(
     "name",
     role=TEXT,
@@ -227,6 +250,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                 )
             ),
             next=maybe(record(since=NUMBER, index=NUMBER)),
+            pending_rotation=maybe(HEX),
         ),
         "get_statement_withdrawals": record(
             withdrawals=some(record(id=HEX, author=HEX, height=NUMBER)), reinstated_height=maybe(NUMBER)
@@ -234,29 +258,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_roles": record(
             at_height=NUMBER, quorum=NUMBER, administrators=some(HEX), entries=some(_ROLE), truncated=FLAG
         ),
-        "get_proposals": record(
-            quorum=NUMBER,
-            proposals=some(
-                record(
-                    id=HEX,
-                    height=NUMBER,
-                    action=TEXT,
-                    role=TEXT,
-                    key=HEX,
-                    encryption_key=maybe(HEX),
-                    suspect_since=maybe(NUMBER),
-                    note=TEXT,
-                    name=maybe(TEXT),
-                    quorum=maybe(NUMBER),
-                    approvals=some(HEX),
-                    approvals_needed=NUMBER,
-                    target_count=maybe(NUMBER),
-                    open=FLAG,
-                    void=FLAG,
-                    effective_height=maybe(NUMBER),
-                )
-            ),
-        ),
+        "get_proposals": record(quorum=NUMBER, proposals=some(_PROPOSAL), pending=some(_PROPOSAL)),
         "get_checkpoint": record(checkpoint=maybe(_BLOCK_NAME)),
         "get_checkpoints": record(
             height=NUMBER,

@@ -76,7 +76,12 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(name="height", about="block for which a role counts; default: the next", maximum=2**63 - 1),
         ),
     ),
-    _get("/v1/proposals", read.get_proposals, "Role proposals and their approvals"),
+    _get(
+        "/v1/proposals",
+        read.get_proposals,
+        "Role proposals and their approvals",
+        query=(Query(name="id", about="only the proposal with this id", pattern=ONE_HASH),),
+    ),
     _get("/v1/checkpoint", read.get_checkpoint, "The highest checkpoint that reached the quorum"),
     _get(
         "/v1/checkpoints",

@@ -1,7 +1,7 @@
 """Checks the votes of the network's administrators, for `facechain doctor`.
 
 It warns if one lost key would leave too few administrators to decide anything, or if a vote has been waiting
-for too long.
+for too long. It never recommends a proposal that may be a thief's.
 """
 
 from __future__ import annotations
@@ -48,30 +48,59 @@ def examine_decisions(
             "add an administrator with: facechain role propose admin KEY --grant",
         )
 
-    def waiting(name: str, what: str, item: Mapping[str, Any], cure: str) -> DoctorFinding:
+    def waiting(name: str, what: str, item: Mapping[str, Any], cure: str, first: str = "") -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
         found = f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} blocks"
         if blocks <= WAITING_BLOCKS:
             return good(name, found)
         keys = ", ".join(sorted(key[:16] for key in missing))
-        return warning(name, found, f"ask the administrators {keys} to run: {cure}; {_IF_LOST}")
+        return warning(name, found, f"{first}ask the administrators {keys} to run: {cure}; {_IF_LOST}")
 
-    for item in _still_open(proposals["proposals"]):
+    still_open = _still_open(proposals["proposals"])
+    yield from _examine_suspects(still_open)
+    for item in still_open:
+        if (
+            item.get("disputed")
+            or item.get("reported_stolen_in")
+            or administrators.isdisjoint(item["approvals"])
+        ):
+            continue
         change = f"{item['action']} {item['role']} {item['key'][:16]}"
         what = change if item.get("quorum") is None else f"a quorum of {item['quorum']}"
         if item["action"] == "reinstate":
             what = "a reinstatement"
-        yield waiting("proposal", what, item, f"facechain role approve {item['id']}")
+        proposer = item.get("proposer", item["approvals"][0])[:16]
+        first = f"if the owner of key {proposer} confirms having proposed this, "
+        yield waiting("proposal", what, item, f"facechain role approve {item['id']}", first)
     final = (checkpoints["checkpoint"] or {"height": -1})["height"]
     if votes := [item for item in checkpoints["blocks"] if item["height"] > final]:
         oldest = votes[-1]
         yield waiting("votes", f"block {oldest['height']}", oldest, "facechain checkpoint witness")
 
 
+def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFinding]:
+    """Report the open proposals that may be a thief's. Nobody can close a proposal, so a settled theft is no warning."""
+    if disputed := sum(bool(item.get("disputed")) for item in proposals):
+        yield good(
+            "theft", f"open proposals of keys that are revoked as stolen: {disputed}; never approve them"
+        )
+    reported = {
+        item["proposer"][:16] for item in proposals if item.get("reported_stolen_in") and not item["disputed"]
+    }
+    if reported:
+        yield warning(
+            "theft",
+            f"open proposals come from keys that are reported as stolen: {', '.join(sorted(reported))}",
+            "do not approve them; a thief can report other keys too, so ask the owners which key was stolen, "
+            'and follow "If a key is stolen" in the manual',
+        )
+
+
 def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Return the proposals that still wait for approval and are not obsolete.
 
-    A proposal is obsolete if another one for the same key and role has taken effect since it was made.
+    A proposal is obsolete if another one for the same key and role has taken effect since it was made. A
+    reinstatement is obsolete if it would no longer undo anything.
     """
     settled: dict[tuple[str, str], int] = {}
     for item in proposals:
@@ -82,5 +111,9 @@ def _still_open(proposals: list[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
         item
         for item in proposals
         if item["open"]
-        and (item["action"] == "reinstate" or settled[item["role"], item["key"]] < item["height"])
+        and (
+            item.get("targets_hash", True) or item["disputed"]
+            if item["action"] == "reinstate"
+            else settled[item["role"], item["key"]] < item["height"]
+        )
     ]

@@ -9,7 +9,8 @@ Eviction takes the highest sequence number of the author who uses the most bytes
 at least as much as the new statement's author would. If nothing can be evicted, `MempoolFull` says how long
 to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
 
-One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id` and iteration.
+One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id`, `of_author`
+and iteration.
 """
 
 from __future__ import annotations
@@ -98,6 +99,11 @@ class Mempool:
         """Return the pooled statement with this id (the hash of its header), or None."""
         entry = self._by_id.get(statement_id)
         return None if entry is None else entry.statement
+
+    def of_author(self, author: bytes) -> tuple[Statement, ...]:
+        """Return an author's pooled statements by sequence number."""
+        queue = self._authors.get(author)
+        return () if queue is None else tuple(entry.statement for entry in tuple(queue.entries))
 
     def dropped(self, statement_id: bytes) -> Drop | None:
         """Return why a statement was dropped, or None if it was not dropped recently."""

@@ -8,17 +8,21 @@ import pytest
 
 from facechain.cli.operate.doctor import _examine_proofs_and_protocol
 from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.reinstatement import WHOLE, Target
-from facechain.node.api.views import signed_statements
-from facechain.node.client.administering import proof_reach, reinstating
+from facechain.node.api.views import proposals, signed_statements
+from facechain.node.client.administering import proof_reach, reinstating, revoking
 from facechain.node.client.auditing.registered_batch import read_registered_batch
 from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.maintenance import doctor_quorum_checks
 from facechain.node.proofs import checkpoint_chain, evidence_collector
 from facechain.node.store.schema import Table
+from support.chain import keys
 from support.governance import ALICE, BOB, CAROL, LAB, NEW, NEWER, governance
 from support.pictures import make_picture
-from support.statements import grant, rotation, withdraw
+from support.statements import grant, revoke, rotation, withdraw
 from support.submitting import images
+from support.thief import RotatingThief
 
 VERIFIED = ("verified", "verified")
 
@@ -50,6 +54,8 @@ def test_image_withdrawn_by_a_thief_is_verified_after_upgrade_and_reinstatement(
         net.json(f"retract {name} --reason stolen --key lab --wait 1")
     net.json("erase honest/00000001.png --key lab --wait 1")
     net.decide(f"role revoke-stolen lab --suspect-since {since}")
+    assert "erasure" in net.run(f"role trace lab --suspect-since {since}")[1]
+    assert "facechain erase BATCH" in net.run("role trace lab --suspect-since 1")[1]
     net.decide("role propose --grant submitter new")
     assert net.result(f"audit {image}") == "withdrawn"
     reinstate = f"reinstate --withdrawn-by lab --suspect-since {since}"
@@ -93,6 +99,111 @@ def test_revocation_reaches_every_role_of_every_successor(start, version, monkey
     assert len(net.get("proposals")["proposals"]) == 6
     assert net.decide("role revoke-stolen carol --suspect-since 1") == []
     assert net.result("audit 1.png") == "disputed"
+
+
+@pytest.mark.parametrize("version", [1, 3])
+def test_revocation_follows_a_rotation_in_the_mempool(start, version):
+    net = start(version=version, administrators=(ALICE,), quorum=1)
+    net.node.node.blocks_after_submit = 0
+    RotatingThief(net, LAB, [NEW]).queue_rotation()
+    assert net.json("role trace lab --suspect-since 1")["pending_keys"] == [NEW.public.hex()]
+    for _ in range(2):
+        assert not net.json("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
+    assert len(net.get("proposals")["pending"]) == 2
+    net.node.seal()
+    assert net.json("role revoke-stolen lab --suspect-since 1 --key alice")["revoked"]
+    assert not net.get(f"accounts/{NEW.public.hex()}")["roles"]
+
+
+@pytest.mark.parametrize("version, unseen, advice", [(1, False, "version 1"), (3, True, "honest producer")])
+def test_revocation_fails_while_the_thief_is_a_key_ahead(start, monkeypatch, version, unseen, advice):
+    monkeypatch.setattr(revoking, "ROUNDS_MAX", 2)
+    net = start(version=version)
+    thief = RotatingThief(net, LAB, keys(12, start=920))
+    thief.rotate_in_every_block(unseen=unseen)
+    code, text = net.run("role revoke-stolen lab --suspect-since 1 --key alice --wait 1")
+    assert (code, advice in " ".join(text.split())) == (2, True)
+    assert f"Still held: submitter of {thief.key.public.hex()[:16]}" in text
+
+
+def advice_of_doctor(net):
+    findings = doctor_quorum_checks.examine_decisions(net.get("proposals"), net.get("checkpoints"))
+    return " ".join(item.cure for item in findings)
+
+
+@pytest.mark.parametrize("version", [2, 3])
+def test_proposals_of_a_thief_are_marked_and_refused(start, monkeypatch, version):
+    monkeypatch.setattr(doctor_quorum_checks, "WAITING_BLOCKS", -1)
+    net = start(version=version)
+    honest = net.put(CAROL, grant(Role.SUBMITTER, NEWER)).id.hex()
+    since = net.height + 1
+    net.put(CAROL, rotation(CAROL, NEW, net.node.genesis.network_id))
+    stolen = [
+        net.put(NEW, payload).id.hex()
+        for payload in (grant(Role.ADMIN, NEWER), revoke(Role.ADMIN, ALICE, suspect_since=0))
+    ]
+    net.put(ALICE, revoke(Role.ADMIN, CAROL, suspect_since=since))
+    for name, status in (
+        ("bob", "reported as stolen"),
+        ("alice", "revoked as"),
+        (None, "revoked as"),
+    ):
+        rows = {line[:64]: line for line in net.run("role list")[1].splitlines()}
+        for proposal in stolen:
+            assert NEW.public.hex()[:16] in rows[proposal]
+            assert status in rows[proposal]
+            assert proposal not in advice_of_doctor(net)
+            code, text = net.run(f"role approve {proposal} --key bob")
+            assert (code, "--force" in text) == (5, True)
+        if name:
+            net.json(f"role revoke-stolen carol --suspect-since {since} --key {name} --wait 1")
+    assert "revoked as stolen" in net.page("network")
+    assert rows[honest].endswith("0 of 2")
+    assert not net.run(f"role approve {honest} --key bob")[0]
+    assert f"role approve {honest}" in advice_of_doctor(net)
+    assert not net.run(f"role approve {stolen[0]} --key bob --force")[0]
+    assert net.get(f"proposals?id={stolen[0]}")["proposals"][0]["proposer"] == NEW.public.hex()
+
+
+def test_flood_of_proposals_hides_neither_the_revocation_nor_the_thief(start, monkeypatch):
+    monkeypatch.setattr(proposals, "PROPOSALS_MAX", 2)
+    net = start(version=3)
+    net.json("role revoke-stolen carol --suspect-since 1 --key alice --wait 1")
+    flood = [net.put(CAROL, grant(Role.ADMIN, key)).id.hex() for key in keys(3, start=920)]
+    assert flood[0] not in net.run("role list")[1]
+    assert net.run(f"role approve {flood[0]} --key bob")[0] == 5
+    assert net.json("role revoke-stolen carol --suspect-since 1 --key bob --wait 1")["revoked"]
+
+
+def test_owner_reports_the_stolen_key_with_that_key(start):
+    net = start(version=3)
+    (step,) = net.json("role revoke-stolen carol --suspect-since 1 --key carol --wait 1")["decisions"]
+    assert net.json(f"role approve {step['id']} --key bob --wait 1")["in_force"]
+
+
+@pytest.mark.parametrize("is_mined_between", [False, True])
+def test_same_reinstatement_twice_is_one_proposal(start, is_mined_between):
+    net = start(version=3)
+    batch = net.register(LAB, 0, 1).id
+    targets = [Target(statement=batch, record=record) for record in (0, 1)]
+    for target in targets:
+        net.put(LAB, withdraw(target))
+    net.json("reinstate 0.png 1.png --key carol")
+    net.put(LAB, withdraw(targets[0]))  # Carol's proposal no longer applies to this image
+    net.node.node.blocks_after_submit = int(is_mined_between)
+    lines = ("0.png 1.png --key alice", "1.png 0.png --key bob")
+    assert len({net.json(f"reinstate {line}")["decisions"][0]["id"] for line in lines}) == 1
+    net.node.seal()
+    assert [net.result(f"audit {number}.png") for number in (0, 1)] == ["verified"] * 2
+
+
+def test_doctor_never_asks_to_restore_a_stolen_administrator(start):
+    net = start(version=3, administrators=(ALICE, BOB))
+    net.put(BOB, RoleApproval(proposal=net.put(ALICE, grant(Role.ADMIN, CAROL)).id))
+    for name in ("alice", "carol"):
+        net.json(f"role revoke-stolen bob --suspect-since 1 --key {name} --wait 1")
+    net.checkpoint(ALICE, CAROL)
+    assert "must not get its role again" in doctor(net)["proofs"].cure
 
 
 def test_refused_revocation_does_not_stop_the_others(start):

@@ -68,10 +68,12 @@ class Governance:
             self.json(f"role approve {' '.join(ids)} --key bob --wait 1")
         return ids
 
-    def upgrade(self):
-        height = self.height + 3
+    def upgrade(self, version=3, *, notice=3):
+        height = self.height + notice
         for name in ("alice", "bob"):
-            self.json(f"network upgrade propose --version 3 --height {height} --key {name} --wait 1")
+            self.json(f"network upgrade propose --version {version} --height {height} --key {name} --wait 1")
+        if self.height + 1 < height:
+            self.node.seal(height - self.height - 1)
 
     def checkpoint(self, *voters):
         vote = Checkpoint(height=self.height, block_hash=self.node.block_hash(self.height))

@@ -51,8 +51,9 @@ from ..views.checkpoints import checkpoints_view, links_view
 from ..views.equivocations import equivocations_view
 from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
+from ..views.proposals import with_pending
 from ..views.provenance import provenance_view
-from ..views.signed_statements import signed_statements_view, withdrawals_view
+from ..views.signed_statements import pending_rotation, signed_statements_view, withdrawals_view
 from ..views.statements import statement_bytes, statement_view
 from ..views.upgrades import upgrades_view
 from ..views.watermarks import watermark_view
@@ -108,7 +109,12 @@ async def get_account_statements(request: web.Request) -> web.Response:
         path_hash(request, "key"),
         Place(query_uint(request, "since", 0), query_uint(request, "index", 0)),
     )
-    return await json_view(request, lambda snapshot: signed_statements_view(snapshot, key, start))
+    # The mempool is read first, so that a rotation that is mined meanwhile is not missed.
+    rotation = pending_rotation(context_of(request).node.pool.of_author(key))
+    return await json_view(
+        request,
+        lambda snapshot: {**signed_statements_view(snapshot, key, start), "pending_rotation": rotation},
+    )
 
 
 async def get_statement_withdrawals(request: web.Request) -> web.Response:
@@ -136,7 +142,11 @@ async def get_roles(request: web.Request) -> web.Response:
 
 async def get_proposals(request: web.Request) -> web.Response:
     """Handle `GET /v1/proposals`: list the proposals to change a key's role, and the administrators who approved."""
-    return await json_view(request, proposals_view)
+    only = read_hash(request.query["id"], "id") if "id" in request.query else None
+    pooled = tuple(context_of(request).node.pool)
+    return await json_view(
+        request, lambda snapshot: with_pending(snapshot, proposals_view(snapshot), pooled, only=only)
+    )
 
 
 async def get_checkpoint(request: web.Request) -> web.Response:

@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ....consensus.enums_and_permissions import Role
-from ....consensus.payloads import RoleProposal
-from ....consensus.role_changes import is_superseded
-from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
-from ....consensus.upgrade import has_v3_rules
+from ....consensus.state import OPEN_END, RoleEntry, role_key
 from ...proofs.key_names import names_of
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import PROPOSALS_MAX, ROLE_ENTRIES_MAX
+from ..base.limits import ROLE_ENTRIES_MAX
 from .blocks import JsonObject
-from .statements import proposal_payload_view
+from .proposals import scan_proposals
 
 
 def role_entry_view(role: Role, key: bytes, entry: RoleEntry, height: int) -> JsonObject:
@@ -80,45 +77,5 @@ def roles_view(snapshot: ChainSnapshot, height: int | None) -> JsonObject:
 
 
 def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
-    """Return the JSON for the administrators' proposals to change a key's role.
-
-    Proposals that still need approvals come first. Within each group, the newest comes first. Each group is
-    limited by itself, so that a flood of proposals hides neither newer ones nor the decisions. That takes a scan
-    of all proposals, which is made at most once for each block.
-    """
-    return snapshot.proposals.get(snapshot.tip.hash, lambda: _scan_proposals(snapshot))
-
-
-def _scan_proposals(snapshot: ChainSnapshot) -> JsonObject:
-    prefix = proposal_key(b"")
-    rows = snapshot.chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix))
-    proposals = [
-        _proposal_view(snapshot, key[len(prefix) :], ProposalEntry.decode(value)) for key, value in rows
-    ]
-    proposals.sort(key=lambda item: -item["height"])
-    waiting = [item for item in proposals if item["open"]]
-    closed = [item for item in proposals if not item["open"]]
-    return {"proposals": waiting[:PROPOSALS_MAX] + closed[:PROPOSALS_MAX], "quorum": snapshot.quorum}
-
-
-def _proposal_view(snapshot: ChainSnapshot, statement: bytes, entry: ProposalEntry) -> JsonObject:
-    administrators = set(snapshot.state.administrators())
-    counted = [key for key in entry.approvals if key in administrators]
-    payload, version = (
-        RoleProposal.decode(entry.payload),
-        snapshot.state.schedule().version_at(snapshot.height + 1),
-    )
-    is_void = (
-        not entry.effective_height and has_v3_rules(version) and is_superseded(snapshot.state, entry, payload)
-    )
-    is_open = not entry.effective_height and not is_void
-    return {
-        "id": statement.hex(),
-        "height": entry.height,
-        **proposal_payload_view(payload),
-        "approvals": [key.hex() for key in entry.approvals],
-        "approvals_needed": max(snapshot.quorum - len(counted), 1) if is_open else 0,
-        "open": is_open,
-        "void": is_void,
-        "effective_height": entry.effective_height or None,
-    }
+    """Return the JSON for the chain's proposals. It takes a scan of them all, which is made once for each block."""
+    return snapshot.proposals.get(snapshot.tip.hash, lambda: scan_proposals(snapshot))

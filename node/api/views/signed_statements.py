@@ -6,9 +6,12 @@ The store has no index by author, so the blocks are searched, a limited number f
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable
 from typing import Final
 
-from ....consensus.payloads import Retract
+from ....consensus.enums_and_permissions import Kind
+from ....consensus.payloads import KeyRotate, Retract
+from ....consensus.statement import Statement
 from ...index.chain_index import ChainReader, Place
 from ...proofs.related_statements import RelatedStatements
 from ...store.schema import Table
@@ -42,6 +45,12 @@ def signed_statements_view(snapshot: ChainSnapshot, key: bytes, start: Place) ->
                 return page.view(Place(height, index))
             page.add_if_signed(Place(height, index), key)
     return page.view(None)
+
+
+def pending_rotation(pooled: Iterable[Statement]) -> str | None:
+    """Return the new key of the first rotation among an author's pooled statements. Later ones move no roles."""
+    rotations = (KeyRotate.decode(item.payload) for item in pooled if item.kind is Kind.KEY_ROTATE)
+    return next((item.new_key.hex() for item in rotations), None)
 
 
 def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None) -> JsonObject:

@@ -74,16 +74,23 @@ async def check_proof_reach(client: NodeApi, checkpoints: Checkpoints) -> ProofR
     elif status.count == MAX_LINKS:
         advice = f"{limit}; {LIMIT_ADVICE}"
     else:
-        advice = _votes_advice(checkpoints)
+        roles = (await client.roles()).entries
+        advice = _votes_advice(checkpoints, {item.key for item in roles if item.suspect_since is not None})
     return ProofReach(height=height, text=text, advice=advice)
 
 
-def _votes_advice(checkpoints: Checkpoints) -> str:
+def _votes_advice(checkpoints: Checkpoints, stolen: set[bytes]) -> str:
     steps = []
     for item in () if checkpoints.links is None else checkpoints.links.missing:
-        in_office = item.administrators & checkpoints.administrators
+        voters = item.administrators - stolen
+        if len(voters) < item.needed:
+            return (
+                f"block {item.height} lacks the vote of a stolen key, which must not get its role again; give "
+                "auditors a file from `facechain headers sync`, which they pass to `verify --headers`"
+            )
+        in_office = voters & checkpoints.administrators
         is_enough = len(in_office) >= item.needed
-        keys = ", ".join(sorted(key.hex()[:16] for key in (in_office if is_enough else item.administrators)))
+        keys = ", ".join(sorted(key.hex()[:16] for key in (in_office if is_enough else voters)))
         regain = "" if is_enough else "hold the role admin again and "
         steps.append(
             f"{item.needed} of the keys {keys} must {regain}run: facechain checkpoint create {item.height}"

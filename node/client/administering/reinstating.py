@@ -59,7 +59,11 @@ async def choose_targets(
 
 
 async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note: str) -> list[RoleProposal]:
-    """Return as few proposals for `targets` as the network's size limit for statements allows."""
+    """Return as few proposals for `targets` as the network's size limit for statements allows.
+
+    The targets are sorted, so that administrators who name them in another order draft the same proposals.
+    """
+    targets = sorted(targets, key=Target.encode)
     size = min(MAX_TARGETS, ((await client.params()).max_statement_bytes - _OTHER_BYTES) // TARGET_BYTES)
     return [
         RoleProposal.reinstating(targets[start : start + size], note)

@@ -8,8 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ....consensus.enums_and_permissions import Role, RoleAction
+from ....consensus.reinstatement import hash_targets, split_targets
 from ....consensus.upgrade import has_v3_rules
 from ..base.errors import NotFoundError, RefusedError
+from ..base.responses import Proposals
 from ..submitting.key_rotation_lookup import successors
 from .proof_reach import LIMIT_ADVICE, limit_warning
 from .stolen_key import roles_of, roles_since
@@ -24,11 +26,53 @@ if TYPE_CHECKING:
 
 
 def equal_open_proposal(proposals: Iterable[Proposal], payload: RoleProposal) -> Proposal | None:
-    """Return an open proposal for the same grant or revocation that no decision has overtaken, if there is one."""
-    same = [item for item in proposals if (item.role, item.subject) == (payload.role.label, payload.subject)]
-    wanted = payload.action.label, payload.suspect_since
-    equal = (item for item in same if item.is_open and (item.action, item.suspect_since) == wanted)
-    return next((item for item in equal if payload.changes_role and not _later_decision(same, item)), None)
+    """Return an open proposal that would have the same effect as `payload`, unless it is a disputed key's.
+
+    Of several, all administrators choose the same one, so that their approvals add up.
+    """
+    if payload.targets is not None:
+        digest = hash_targets(split_targets(payload.targets))
+        equal = [item for item in proposals if item.targets_hash == digest]
+    else:
+        same = [
+            item for item in proposals if (item.role, item.subject) == (payload.role.label, payload.subject)
+        ]
+        wanted = payload.action.label, payload.suspect_since
+        equal = [
+            item for item in same if payload.changes_role and (item.action, item.suspect_since) == wanted
+        ]
+        equal = [item for item in equal if not _later_decision(same, item)]
+    return min(
+        (item for item in equal if item.is_open and not item.is_disputed),
+        key=lambda item: (-item.counted, item.height, item.id),
+        default=None,
+    )
+
+
+async def check_proposer(client: NodeApi, proposal: bytes, *, force: bool) -> list[str]:
+    """Return the warning that a thief may have signed a proposal.
+
+    Raises:
+        RefusedError: in place of that warning, without `force`.
+    """
+    found = Proposals.of(await client.get("/v1/proposals", {"id": proposal.hex()}))
+    asked = next((item for item in (*found.entries, *found.pending) if item.id == proposal), None)
+    if asked is None or not asked.is_open or asked.proposer is None:
+        return []
+    text = (
+        f"proposal {proposal.hex()} may be a thief's: its proposer {asked.proposer.hex()}, "
+        "or a key that was rotated to it, is "
+    )
+    if asked.is_disputed:
+        text, advice = f"{text}revoked as stolen", "if the change is wanted, propose it again"
+    elif asked.reported_stolen_in:
+        text += f"reported as stolen in proposal {asked.reported_stolen_in[0].hex()}"
+        advice = "ask the keys' owners which key was stolen, and run `facechain role revoke-stolen` for it"
+    else:
+        return []
+    if not force:
+        raise RefusedError(text, advice=f"{advice}; --force approves it anyway")
+    return [text]
 
 
 async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
@@ -36,7 +80,8 @@ async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
     warnings = await _consequences(
         client, payload.action.label, payload.role.label, payload.subject, payload.suspect_since
     )
-    if equal := equal_open_proposal((await client.proposals()).entries, payload):
+    equal = equal_open_proposal((await client.proposals()).entries, payload)
+    if equal is not None and not equal.reported_stolen_in:
         warnings.append(
             f"proposal {equal.id.hex()} is open and asks for the same; approvals of the two do not add up, "
             "so approve that one"
@@ -174,7 +219,7 @@ async def _roles_left(client: NodeApi, role: str, key: bytes, since: int | None)
     covered = {
         (item.role, item.subject)
         for item in proposals
-        if item.is_open and item.action == RoleAction.REVOKE.label
+        if item.is_open and not item.is_disputed and item.action == RoleAction.REVOKE.label
     }
     left = [
         f"{entry.role} of " + ("the same key" if entry.key == key else f"its successor {entry.key.hex()}")

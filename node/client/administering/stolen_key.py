@@ -1,18 +1,19 @@
 """Finds out what a stolen key did, and which decisions of the administrators undo it.
 
-A thief can move the key's roles to a new key, again and again, so the search follows every rotation. The
-node's answers are not verified: administrators use their own nodes.
+A thief can move the key's roles to a new key, again and again, so the search follows every rotation, also one
+that still waits in the mempool. The node's answers are not verified: administrators use their own nodes.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Self
 
 from ....consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
-from ....consensus.payloads import MAX_BATCH_RECORDS, RoleProposal
+from ....consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
 from ....consensus.reinstatement import Target
+from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.errors import NotFoundError, RefusedError, UsageError
 from ..base.responses import Fields, RoleHolding
 
@@ -34,6 +35,13 @@ class SuspectStatement:
     withdrawn_by: Mapping[bytes, int]
     """The keys whose withdrawals of `target` still count, each with the height of its first."""
     content: Mapping[str, Any]
+
+    @property
+    def erased(self) -> Target | None:
+        """The batch or image whose files the statement asks nodes to erase; None for other statements."""
+        is_note = self.kind == Kind.CANCEL.label
+        request = Erasure.read(Cancel(note=self.payload.text("note"))) if is_note else None
+        return None if request is None else Target(statement=request.batch, record=request.record)
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -64,6 +72,12 @@ class Theft:
     """The stolen key, and then its successors."""
     roles: tuple[RoleHolding, ...]
     statements: tuple[SuspectStatement, ...]
+    incoming: tuple[RoleHolding, ...] = ()
+    """The roles that new keys will get by the rotations in the node's mempool."""
+
+    def batches(self) -> list[bytes]:
+        """Return the ids of the batches that the keys registered, whose files may be the thief's."""
+        return [item.id for item in self.statements if item.kind == Kind.IMAGE_BATCH.label]
 
     def is_revoked(self, entry: RoleHolding) -> bool:
         """Return whether one of `roles` has ended, and is disputed from the suspect height or an earlier one."""
@@ -72,8 +86,8 @@ class Theft:
     def revocations(self, note: str = "") -> list[RoleProposal]:
         """Return a proposal for each role that is not yet revoked and disputed.
 
-        The newest key comes first, because the thief can still use it. Producers come last, because such a
-        revocation may have to wait for another producer's block, and holds up its author's later statements.
+        The newest key comes first, because a proposal against a key stops its rotations. Producers come last, because
+        such a revocation may have to wait for another producer's block, and holds up its author's later statements.
         """
         proposals = [
             RoleProposal(
@@ -86,7 +100,7 @@ class Theft:
                 else min(self.since, entry.suspect_since),
                 note=note,
             )
-            for entry in reversed(self.roles)
+            for entry in reversed((*self.roles, *self.incoming))
             if not self.is_revoked(entry)
         ]
         return sorted(proposals, key=lambda item: item.role is SEALING_ROLE)
@@ -118,21 +132,42 @@ async def trace_theft(client: NodeApi, key: bytes, since: int) -> Theft:
     tip = (await client.status()).height
     if since > tip + 1:
         raise UsageError(f"the suspect height {since} is in the future: the newest block is {tip}")
-    keys, statements = [key], []
+    first_heights, keys = {key: since}, [key]
+    statements: list[SuspectStatement] = []
     roles: list[RoleHolding] = []
+    incoming: list[RoleHolding] = []
     for author in keys:  # grows with each rotation
-        async for statement in _signed(client, author, since):
-            statements.append(statement)
-            if statement.kind == Kind.KEY_ROTATE.label and statement.payload.hash("new_key") not in keys:
-                keys.append(statement.payload.hash("new_key"))
-        roles += roles_since(await roles_of(client, author), since)
+        # The roles are read first: if a rotation has ended them, the statements then include it.
+        own = roles_since(await roles_of(client, author), since)
+        signed, waiting = await _signed(client, author, first_heights[author])
+        for item in signed:
+            if (
+                item.kind == Kind.KEY_ROTATE.label
+                and (new := item.payload.hash("new_key")) not in first_heights
+            ):
+                first_heights[new] = item.height
+                keys.append(new)
+        if waiting is not None and waiting not in first_heights:
+            incoming += (
+                replace(entry, key=waiting, held=False, intervals=(), suspect_since=None)
+                for entry in own
+                if entry.held
+            )
+        statements += signed
+        roles += own
     if not roles:
         raise NotFoundError(
             f"key {key.hex()} has had no role since block {since}",
             advice="check the key and the height with `facechain role list --at HEIGHT`",
         )
     statements.sort(key=lambda item: item.height)
-    return Theft(since=since, keys=tuple(keys), roles=tuple(roles), statements=tuple(statements))
+    return Theft(
+        since=since,
+        keys=tuple(keys),
+        roles=tuple(roles),
+        statements=tuple(statements),
+        incoming=tuple(incoming),
+    )
 
 
 async def roles_of(client: NodeApi, key: bytes) -> list[RoleHolding]:
@@ -146,8 +181,10 @@ def roles_since(roles: list[RoleHolding], since: int) -> list[RoleHolding]:
     return [entry for entry in roles if any(end is None or end > since for _, end in entry.intervals)]
 
 
-async def _signed(client: NodeApi, key: bytes, since: int) -> AsyncIterator[SuspectStatement]:
+async def _signed(client: NodeApi, key: bytes, since: int) -> tuple[list[SuspectStatement], bytes | None]:
+    """Return what a key has signed from the height `since` on, and the new key of its rotation in the mempool."""
     query = {"since": str(since)}
+    found: list[SuspectStatement] = []
     while True:
         try:
             page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
@@ -155,9 +192,8 @@ async def _signed(client: NodeApi, key: bytes, since: int) -> AsyncIterator[Susp
             raise RefusedError(
                 "this node cannot list a key's statements", advice="upgrade the node"
             ) from error
-        for item in page.objects("statements"):
-            yield SuspectStatement.of(item)
+        found += map(SuspectStatement.of, page.objects("statements"))
         if page.is_null("next"):
-            return
+            return found, page.optional_hash("pending_rotation")
         following = Fields.of("next", page.content["next"])
         query = {name: str(following.number(name)) for name in ("since", "index")}

@@ -48,7 +48,7 @@ async def approvals_of(
         return None
     wanted = payload.proposal if isinstance(payload, RoleApproval) else status.id
     proposals = await client.proposals()
-    proposal = next((item for item in proposals.entries if item.id == wanted), None)
+    proposal = next((item for item in (*proposals.entries, *proposals.pending) if item.id == wanted), None)
     if proposal is None:
         is_new = status.height is None and isinstance(payload, RoleProposal)
         return _counted({author}, proposals.quorum) if is_new else None

@@ -248,6 +248,16 @@ class Proposal:
     """For a proposal to undo withdrawals, the number of its images, batches and stages; otherwise None."""
     is_void: bool = False
     """Whether a later decision on the same role of the key has voided the proposal. Needs protocol version 3."""
+    proposer: bytes | None = None
+    """The key that signed the proposal. None if the node has release 0.6.0 or an earlier one."""
+    counted: int = 0
+    """How many of the approvals count. Those of former administrators do not."""
+    is_disputed: bool = False
+    """Whether the proposer's key, or one from which it was rotated, is revoked as stolen."""
+    reported_stolen_in: tuple[bytes, ...] = ()
+    """The open proposals that ask to revoke such a key as stolen."""
+    targets_hash: bytes | None = None
+    """Identifies the withdrawals that a reinstatement would still undo; None if there are none."""
 
     @property
     def is_open(self) -> bool:
@@ -270,6 +280,15 @@ class Proposal:
             suspect_since=fields.optional_number("suspect_since"),
             target_count=fields.optional_number("target_count"),
             is_void=fields.content.get("void") is True,
+            proposer=fields.optional_hash("proposer"),
+            counted=len(fields.items("approvals"))
+            if fields.is_null("approvals_counted")
+            else fields.number("approvals_counted"),
+            is_disputed=fields.content.get("disputed") is True,
+            reported_stolen_in=()
+            if fields.is_null("reported_stolen_in")
+            else fields.hashes("reported_stolen_in"),
+            targets_hash=fields.optional_hash("targets_hash"),
         )
 
 
@@ -281,12 +300,15 @@ class Proposals:
     """The number of administrators who must approve a proposal for it to take effect."""
     entries: tuple[Proposal, ...]
     content: Mapping[str, Any]
+    pending: tuple[Proposal, ...] = ()
+    """The proposals in the node's mempool."""
 
     @classmethod
     def of(cls, value: object) -> Self:
         fields = Fields.of("proposals", value)
         entries = tuple(Proposal.of(item) for item in fields.objects("proposals"))
-        return cls(quorum=fields.number("quorum"), entries=entries, content=fields.content)
+        pending = () if fields.is_null("pending") else tuple(map(Proposal.of, fields.objects("pending")))
+        return cls(quorum=fields.number("quorum"), entries=entries, content=fields.content, pending=pending)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

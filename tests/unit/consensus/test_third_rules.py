@@ -9,7 +9,7 @@ from facechain.consensus.base.encoding import pack
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.enums_and_permissions import Role, RoleAction
 from facechain.consensus.payloads import ProtocolUpgrade, RoleApproval
-from facechain.consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
+from facechain.consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target, hash_targets
 from facechain.consensus.state import StageEntry
 from support.agreement import A0, A1, A2, FRESH, P0, S0, S1, Pair, quorum_genesis
 from support.chain import make_stage
@@ -192,3 +192,8 @@ def test_random_decisions_across_the_upgrade_are_judged_alike(version):
             proposals += [item.id for item in said if pair.chain.view().proposal(item.id)]
     assert {code for code, _ in pair.verdicts} >= {None, "unknown-proposal", "bad-payload"}
     assert any(status(pair, target)[1] for target in targets)
+
+
+def test_hash_of_targets_ignores_order_and_repeats():
+    whole, image = Target(statement=bytes(32)), Target(statement=bytes(32), record=0)
+    assert hash_targets([whole, image]) == hash_targets([image, whole, image]) != hash_targets([whole])
