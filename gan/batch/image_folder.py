@@ -16,8 +16,8 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
-from ...media.dataset.registration_file import REGISTRATION_FILE
-from ...media.dataset.table import CLUSTER, METADATA_FILE
+from ...media.dataset.layout import BATCH_FILE, IMAGES, METADATA_FILE, REGISTRATION_FILE, is_produced_folder
+from ...media.dataset.table import CLUSTER
 from ...media.pixels.full_depth_frame import OPAQUE, flatten
 from ...media.pixels.open_image import GREY_16, to_rgb
 from ..data.datasets import IMAGE_SUFFIXES, Pixels
@@ -29,7 +29,6 @@ from ..data.list_files import File, list_files, one_file
 from ..data.person_folders import people_by_folder
 from ..errors import DatasetError
 from ..provenance_records import STAGE_FILE
-from .folder import BATCH_FILE, IMAGES
 from .folder_guards import check_locations, check_other_file, check_stated_origin
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in
@@ -70,7 +69,7 @@ def open_image_folder(path: Path, *, folders_are_people: bool | None = None) -> 
         DatasetError: there is no image, the first one cannot be decoded, or the folder has images that must
             not be published as generated.
     """
-    if (path / BATCH_FILE).is_file() and (path / IMAGES).is_dir():
+    if is_produced_folder(path) and (path / IMAGES).is_dir():
         path /= IMAGES
     statistics, names, file_sizes, size = IngestStatistics(), [], [], None
     tables, above = LabelTables(statistics), _records_above(path)

@@ -11,7 +11,7 @@ from typing import Final
 
 import numpy as np
 
-from ..batch.folder import BATCH_FILE, IMAGES
+from ...media.dataset.layout import BATCH_FILE, IMAGES, is_produced_folder
 from ..data.datasets import IMAGE_SUFFIXES
 from ..data.decode_image import decode_image
 from ..data.ingest_statistics import IngestStatistics
@@ -68,7 +68,7 @@ def is_produced(path: Path) -> bool:
 
 
 def is_batch(path: Path) -> bool:
-    return (path / BATCH_FILE).is_file()
+    return is_produced_folder(path)
 
 
 def batch_file_hashes(folder: Path) -> tuple[bytes, ...]:

@@ -26,6 +26,12 @@ SYSTEM_FOLDER_NAMES: Final = frozenset(
 )
 """Lower-case names of system folders for resource forks, deleted files and thumbnails."""
 
+_HIDDEN_LITTER: Final = re.compile(
+    r"\._.*|\.(ds_store|localized|directory|fseventsd|spotlight-v100|temporaryitems|trashes|trash-\d+|volumeicon\.icns)",
+    re.DOTALL,
+)
+"""Matches the lower-case names of the hidden files and folders that macOS and Linux desktops create."""
+
 UTF_8_NAME: Final = 0x800
 """The zip flag for a UTF-8 member name. Without it, the name is in the code page of the machine that packed it."""
 
@@ -63,6 +69,17 @@ character into a backslash.
 def is_system_file(path: str) -> bool:
     """Return whether a relative path is, or is inside, a hidden or system file or folder, such as `Thumbs.db`."""
     return bool(system_prefix_of(path))
+
+
+def is_litter(path: str) -> bool:
+    """Return whether a relative path is, or is inside, something that a system leaves in folders by itself.
+
+    Unlike for `is_system_file`, a dot is not enough: `.DS_Store` is litter, and `.cache` is not.
+    """
+    parts = path.lower().split("/")
+    return parts[-1] in SYSTEM_FILE_NAMES or any(
+        part in SYSTEM_FOLDER_NAMES or _HIDDEN_LITTER.fullmatch(part) for part in parts
+    )
 
 
 def system_prefix_of(path: str) -> str:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
+from ....media.dataset.layout import find_batches
 from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
 from .batch_fields import BatchFields
@@ -144,10 +145,9 @@ def read_batch(
         BatchRejected: the batch is invalid; the message names the files.
     """
     with open_source(path, keep_broken=True) as opened:
-        source = _batch_root(opened)
-        if BATCH_FILE in source.names:
-            return _read_produced(path, source, on_progress)
-        return _read_plain(path, source, on_progress, skip_damaged=skip_damaged)
+        if (produced := _produced_in(opened)) is not None:
+            return _read_produced(path, produced, on_progress)
+        return _read_plain(path, opened, on_progress, skip_damaged=skip_damaged)
 
 
 def read_images(
@@ -169,7 +169,7 @@ def read_image_files(
     sent: set[bytes] = set()
     known = folder.source
     with open_source(folder.path, keep_broken=True) if known is None else nullcontext(known) as opened:
-        source = _batch_root(opened)
+        source = _produced_in(opened) or opened
         for name, digest in zip(folder.names, folder.records.file_hashes(), strict=True):
             if digest in sent or (wanted is not None and digest not in wanted):
                 continue
@@ -182,13 +182,12 @@ def read_image_files(
             yield digest, data
 
 
-def _batch_root(source: Source) -> Source:
-    """Step into the only top-level folder of an archive or folder, if the batch's batch.json is in there.
-
-    Zipping a batch's folder adds such a level. In all other cases, return `source` unchanged.
-    """
-    top = _top_folder(source)
-    return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
+def _produced_in(source: Source) -> Source | None:
+    """Return the produced batch that a source is, or that is its only top-level folder, as after zipping it."""
+    prefixes = {batch.prefix for batch in find_batches(source) if batch.is_produced}
+    if "" in prefixes:
+        return source
+    return SubSource(source, top) if (top := _top_folder(source)) in prefixes else None
 
 
 def _top_folder(source: Source) -> str:
@@ -290,10 +289,11 @@ def _check_none_produced(source: Source) -> None:
     Reading it as ordinary images would ignore its metadata, losing its provenance and making a private batch
     public.
     """
-    for name in source.names:
-        if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:
+    for batch in find_batches(source):
+        if batch.is_produced:
+            folder = source.describe(batch.prefix + BATCH_FILE).removesuffix(f"/{BATCH_FILE}")
             raise BatchRejected(
-                f"{source.describe(name).removesuffix(f'/{BATCH_FILE}')} is a produced batch among other files",
+                f"{folder} is a produced batch among other files",
                 advice="name that folder with --batch, or its images/ to register them as plain files",
             ).with_values(expected="a produced batch by itself", got="one among other files")
 
@@ -416,7 +416,8 @@ def _compare(source: Source, facts: BatchFields, records: Records, images: Seque
             f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN
         ).with_values(expected=MANIFEST_FILE, got="none")
     stored = source.read(MANIFEST_FILE, max_bytes=MANIFEST_BYTES_MAX)
-    if stored != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
+    # Git on Windows changes the line end. The registered hash is that of the manifest as it was written.
+    if stored.replace(b"\r\n", b"\n") != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
         raise BatchRejected(
             f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
             advice=_PRODUCE_AGAIN,

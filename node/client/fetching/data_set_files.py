@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING
 
 from ....consensus.audit.model_terms import has_declared_origin, registered_terms
 from ....media.dataset.card import PORTRAIT_COLUMNS, DataCard, add_registration, write_card
+from ....media.dataset.layout import is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import CLUSTER, FILE_NAME, IMAGES, image_stem, read_metadata, write_metadata
+from ....media.files.file_names import is_litter
 from ....media.files.temporary import is_temporary
 from ..auditing.batch_labels import ChainLabels
 from ..base.errors import RefusedError
@@ -40,10 +42,14 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
         registration.network_id,
         registration.batch,
     )
-    is_continued = is_same and not (folder / "batch.json").exists()
-    if not is_continued and not all(is_temporary(path.name) for path in folder.iterdir()):
+    is_continued = is_same and not is_produced_folder(folder)
+    in_the_way = (
+        path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
+    )
+    if not is_continued and (name := min(in_the_way, default=None)) is not None:
         raise RefusedError(
-            f"{folder} is not empty, and this batch was not fetched into it", advice="choose another folder"
+            f"{folder} is not empty, since it has {name}, and this batch was not fetched into it",
+            advice="choose another folder",
         )
     write_registration(folder, registration)
     (folder / IMAGES).mkdir(exist_ok=True)

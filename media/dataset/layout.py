@@ -1,0 +1,112 @@
+"""Names the files of a batch folder, and finds the batch folders in a folder or archive.
+
+`produce` writes a *produced* folder, from which `submit` registers the batch. `fetch` writes a *fetched* one, which
+has only the images and the files that describe them. Recognising a folder believes nothing in it.
+
+Source: ``docs/formats.md``, section "Batch folder".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ..errors import FileRejected
+from ..files.file_names import is_system_file
+from ..files.file_sources import Source, read_path
+
+IMAGES: Final = "images"
+BATCH_FILE: Final = "batch.json"
+MANIFEST_FILE: Final = "manifest.json"
+RECORDS_FILE: Final = "records.bin"
+PERCEPTUAL_FILE: Final = "perceptual.bin"
+STAGE_FILE: Final = "stage.json"
+"""The provenance that `generate` and the training commands write. A batch folder has it in `BATCH_FILE`."""
+METADATA_FILE: Final = "metadata.jsonl"
+CARD_FILE: Final = "README.md"
+HASHES_FILE: Final = "label-hashes.json"
+REGISTRATION_FILE: Final = "registration.json"
+EXPRESSIONS_FILE: Final = "expressions.jsonl"
+PROOF_FILE: Final = "batch.fcproof"
+
+CLUSTERING_FOLDER: Final = "clustering"
+CLUSTERS_FILE: Final = "clusters.safetensors"
+CLUSTER_LABELS_FILE: Final = "clusters.csv"
+CLUSTER_DESCRIPTIONS_FILE: Final = "cluster-descriptions.csv"
+SCATTER_FILE: Final = "clusters-pca.png"
+UMAP_FILE: Final = "clusters-umap.png"
+HISTOGRAM_FILE: Final = "cluster-sizes.png"
+MEDOIDS_FILE: Final = "cluster-medoids.png"
+COMPOSITION_FILE: Final = "cluster-descriptions.png"
+CHARTS: Final = frozenset(
+    f"{CLUSTERING_FOLDER}/{name}"
+    for name in (SCATTER_FILE, UMAP_FILE, HISTOGRAM_FILE, MEDOIDS_FILE, COMPOSITION_FILE)
+)
+"""The charts that `produce` draws, by their paths in the folder."""
+
+_DESCRIPTION_BYTES_MAX: Final = 2**24
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchLocation:
+    """Where a batch folder is in a source, and which command wrote it."""
+
+    prefix: str
+    """The folder's path with a final slash, or "" if it is the source itself."""
+    is_produced: bool
+
+
+def find_batches(source: Source) -> tuple[BatchLocation, ...]:
+    """Return the batch folders at any depth of a folder or archive, sorted by path. Hidden ones are left out."""
+    names = frozenset(source.names)
+    marks = (name.rpartition("/") for name in names if name.endswith((BATCH_FILE, REGISTRATION_FILE)))
+    prefixes = {folder + slash for folder, slash, _ in marks if not is_system_file(folder + slash)}
+    found = (
+        _recognize(
+            prefix, names.__contains__, lambda name: source.read(name, max_bytes=_DESCRIPTION_BYTES_MAX)
+        )
+        for prefix in sorted(prefixes)
+    )
+    return tuple(filter(None, found))
+
+
+def batch_at(folder: Path) -> BatchLocation | None:
+    """Return what `find_batches` would say about a folder itself, without listing its files."""
+    return _recognize(
+        "",
+        lambda name: (folder / name).is_file(),
+        lambda name: read_path(str(folder / name), _DESCRIPTION_BYTES_MAX),
+    )
+
+
+def is_produced_folder(folder: Path) -> bool:
+    """Return whether `produce` wrote a folder."""
+    found = batch_at(folder)
+    return found is not None and found.is_produced
+
+
+def outermost(batches: Collection[BatchLocation]) -> tuple[BatchLocation, ...]:
+    """Return those of the batch folders that are not inside another."""
+    kept: list[BatchLocation] = []
+    for batch in sorted(batches, key=lambda batch: batch.prefix):
+        if not kept or not batch.prefix.startswith(kept[-1].prefix):
+            kept.append(batch)
+    return tuple(kept)
+
+
+def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], bytes]) -> BatchLocation | None:
+    """Other programs' files of the same names do not count. A damaged description does, beside facechain's files."""
+
+    def is_ours(name: str) -> bool:
+        try:
+            # Without its zeros, text in UTF-16 is found too.
+            return has(prefix + name) and b'"facechain-' in read(prefix + name).replace(b"\0", b"")
+        except (OSError, FileRejected):
+            return False
+
+    is_registered = is_ours(REGISTRATION_FILE)
+    if has(prefix + BATCH_FILE) and (is_registered or has(prefix + RECORDS_FILE) or is_ours(BATCH_FILE)):
+        return BatchLocation(prefix=prefix, is_produced=True)
+    return BatchLocation(prefix=prefix, is_produced=False) if is_registered else None
