@@ -120,8 +120,8 @@ def audit(
     result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
     if not result.claims and run.find_batch(subject) is not None:
         return run.audit(subjects, out=None, proof=proof)
+    result = run.regenerate(result)
     if proof is not None:
         write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
-    result = run.regenerate(result)
     emit_report(audit_json(result), as_json=as_json, lines=audit_lines(result, is_brief=not verbose))
     return result.result.exit_code

@@ -12,6 +12,7 @@ from .absence_proof import fetch_absence, judge_absence_file
 from .audit import audit_proof, portable_proof
 from .header_chain import read_headers
 from .image_reading import open_image, read_image
+from .reproduction import REFUTED
 from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:
@@ -50,6 +51,8 @@ async def fetch_proof(
     """
     from ....consensus.audit.proof_file_format import Evidence
 
+    if found.regenerated is False:
+        raise NoProof(f"the audit failed, and a proof file cannot show that {REFUTED}")
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:
