@@ -141,12 +141,14 @@ def reproduction_json(found: Reproduction | None) -> dict[str, Any]:
         "difference_levels": levels,
         "proven": found is not None and found.is_proven,
         "regeneration": None if found is None else found.text,
+        "further_data": None if found is None else found.further_data,
     }
 
 
 def reproduction_line(found: Reproduction) -> str:
     """Return the line that says what generating an image again showed, or why it was not tried."""
-    label = "Proven" if found.is_proven else "Not proven" if found.regenerated is None else "Generated again"
+    is_open = found.regenerated is None or found.further_data is not None
+    label = "Proven" if found.is_proven else "Not proven" if is_open else "Generated again"
     return f"{label}: {found.text.removesuffix('.')}."
 
 
@@ -154,6 +156,8 @@ def reproduction_note(found: Reproduction | None) -> str:
     """Return what is added to an image's line among many, if it was reproduced or had to be."""
     if found is not None and found.error is not None:
         return f" (not generated again: {found.text})"
+    if found is not None and found.further_data is not None:
+        return f" (not proven: {found.text})"
     return " (reproduced on this machine)" if found is not None and found.regenerated else ""
 
 

@@ -46,6 +46,9 @@ WEBP_PIXEL_CHUNKS: Final = frozenset({b"VP8X", b"VP8L"})
 
 _GIF_EXTENSION, _GIF_IMAGE, _GIF_TRAILER = 0x21, 0x2C, 0x3B
 
+PNG_OTHER_PIXEL_CHUNKS: Final = frozenset({b"fdAT", b"DDAT"})
+"""The chunks besides IDAT from which Pillow takes pixels. Before an IDAT chunk, they would give it another image."""
+
 
 class ImageRejected(ConsensusError):
     """A file is not a supported image, is damaged or exceeds a limit, so it cannot be registered."""
@@ -121,8 +124,19 @@ def _check_png(data: bytes) -> None:
             raise ImageRejected("image-damaged", expected=f"at most {MAX_CHUNKS} chunks", got="more")
         if number and name == b"IHDR":
             raise ImageRejected("image-damaged", expected="one IHDR chunk", got="a second one")
+        if name in PNG_OTHER_PIXEL_CHUNKS:
+            raise misplaced_pixels(name)
         if name == b"IDAT":
             return
+
+
+def misplaced_pixels(name: bytes) -> ImageRejected:
+    """Return the error for a PNG in which the chunk `name` comes before an IDAT chunk."""
+    return ImageRejected(
+        "image-damaged",
+        expected="one image",
+        got=f"other pixel data, in a chunk {name.decode()}, before its own",
+    )
 
 
 def _check_webp(data: bytes) -> None:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from ..formats.chunks import png_chunk, png_chunks
 from ..formats.identification import PNG_SIGNATURE
 from .full_depth_frame import Box, Frame, Samples, frame_of, with_alpha
-from .limits import PNG_HEADER_BYTES, ImageRejected, check_animation
+from .limits import PNG_HEADER_BYTES, PNG_OTHER_PIXEL_CHUNKS, ImageRejected, check_animation, misplaced_pixels
 from .open_image import PNG_DEPTH_AT, open_with_pillow
 
 if TYPE_CHECKING:
@@ -113,7 +113,7 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict
         raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")
     parts: list[_FrameData] = []
     tables: dict[bytes, bytes] = {}
-    has_pixels = False
+    has_pixels, other_pixels = False, None
     for name, start, end, content in png_chunks(data):
         if name in {b"PLTE", b"tRNS", b"acTL"} and not has_pixels:
             tables[name] = bytes(content)
@@ -123,14 +123,18 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict
             parts.append(_control(bytes(content), width, height))
             check_animation(len(parts), len(parts) * width * height)
         elif name == b"IDAT":
+            if other_pixels is not None:
+                raise misplaced_pixels(other_pixels)
             if not has_pixels:
                 parts = (
                     parts[-1:] if parts and b"acTL" in tables else [_FrameData(width=width, height=height)]
                 )
             has_pixels = True
             parts[0].pieces.append(content)
-        elif name == b"fdAT" and len(parts) > 1:
-            parts[-1].pieces.append(content[4:])
+        elif name in PNG_OTHER_PIXEL_CHUNKS:
+            other_pixels = name
+            if name == b"fdAT" and len(parts) > 1:
+                parts[-1].pieces.append(content[4:])
     announced = int.from_bytes(tables.get(b"acTL", b"")[:4], "big")
     if not has_pixels or announced > sum(part.duration_ms is not None for part in parts):
         raise ImageRejected("image-damaged", expected="a complete image", got="a PNG with missing pixels")

@@ -38,6 +38,11 @@ class AuditedImage:
 
     None for other formats, and for files that need no rotation or flip.
     """
+    further_data: str | None = None
+    """What the file holds besides one image and its metadata, such as "a second page". None if there is nothing.
+
+    Only an image that is small enough to be a portrait is examined for this, since no other can be proven.
+    """
 
     @property
     def digest(self) -> bytes:
@@ -115,6 +120,7 @@ class AuditedImage:
 
 def examine_image(data: bytes, name: str) -> AuditedImage:
     """Decode and hash an image file. Raise ImageRejected if it is not an image, is damaged or is too large."""
+    from ..pixels.further_data import EXAMINED_SIDE_PIXELS_MAX, find_further_data
     from ..pixels.perceptual_hashing import perceptual_hash
     from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
 
@@ -126,7 +132,10 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
         if found is None:
             raise
         pixels, note = found, error.got
-    return hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
+    found = hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
+    if max(pixels.width, pixels.height) > EXAMINED_SIDE_PIXELS_MAX:
+        return found
+    return replace(found, further_data=find_further_data(data))
 
 
 def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:

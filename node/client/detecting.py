@@ -43,6 +43,8 @@ class Detected:
     error: str = ""
     reproduction: Reproduction | None = None
     """What came of generating the image again, or why that was not tried. None if no node was asked."""
+    further_data: str | None = None
+    """What the file holds besides one image and its metadata; see `AuditedImage.further_data`."""
 
     @property
     def regenerated(self) -> bool | None:
@@ -97,6 +99,7 @@ class MarkDetector:
     async def _regenerated(self, regenerator: Regenerator, item: Detected) -> Detected:
         if item.found is not None and (lookup := item.found.lookup) is not None:
             result = await regenerator.check(lookup.judgement, is_copy=lookup.match is not None, is_file=True)
+            result = result.of_file_with(item.further_data)
             found = result.apply_to_detection(item.found)
             item = replace(item, found=found, exit_code=found.finding.exit_code, reproduction=result)
         if self.regenerate and not item.regenerated and item.exit_code is ExitCode.OK:
@@ -118,7 +121,10 @@ class MarkDetector:
             self.unreachable and found.finding is Finding.CANNOT_TELL and not isinstance(image, ImageRejected)
         )
         return Detected(
-            name=name, found=found, exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code
+            name=name,
+            found=found,
+            exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code,
+            further_data=None if isinstance(image, ImageRejected) else image.further_data,
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:

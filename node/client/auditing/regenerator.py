@@ -1,9 +1,10 @@
 """Generates audited images again on this machine, and compares them with their registrations.
 
-Three rules keep the answer sound:
+Four rules keep the answer sound:
 
 - A match counts only for pixels that were decoded here, or for a pixel hash. Nothing on the chain ties a record's
   file hash to its pixel hash.
+- A match proves a file only if that holds nothing but those pixels and metadata.
 - Anybody can register somebody else's image with a false seed. So an image fails only if no registration gives it,
   and one by the author of the deciding registration was tried.
 - Samples are drawn here, from the system's randomness, so neither an author nor a node can predict them.
@@ -176,8 +177,11 @@ class Regenerator:
                 return NOT_SAMPLED
             try:
                 found = await self._compare(part, record, image)
-                if not found.regenerated or has_pixels or await self._file_has_pixels(record):
-                    return found
+                if not found.regenerated or has_pixels:
+                    return found.of_file_with(None if image is None else image.further_data)
+                file = await self._registered_file(record)
+                if file is not None and file.pixel_hash == record.pixel_hash:
+                    return found.of_file_with(file.further_data)
             except (ClientError, ExplainedError) as error:
                 return self._cannot(error)
         return Reproduction(
@@ -193,7 +197,7 @@ class Regenerator:
             self._group, place = _PortraitGroup(self._pool, part, record, image), 0
         return (await asyncio.shield(self._group.results))[place]
 
-    async def _file_has_pixels(self, record: Record) -> bool:
+    async def _registered_file(self, record: Record) -> AuditedImage | None:
         async with self._downloading:  # files can be large, so one is held at a time
             try:
                 data = None if self._client is None else await self._client.image_object(record.file_hash)
@@ -204,7 +208,7 @@ class Regenerator:
                     "the file with this hash was not compared, because the node did not send it",
                     advice="audit the file itself",
                 )
-            return await self._compute(partial(_pixel_hash_of, data)) == record.pixel_hash
+            return await self._compute(partial(_examined, data))
 
     async def open_part(self, provenance: Provenance, seed: bytes | None = None) -> OpenedPart:
         """Return how to generate the images of a batch's part, or else their result, which says why not.
@@ -362,8 +366,9 @@ def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) 
     )
 
 
-def _pixel_hash_of(data: bytes) -> bytes | None:
-    from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+def _examined(data: bytes) -> AuditedImage | None:
+    from ....media.pixels.pixel_hashing import ImageRejected
+    from ....media.verdict.examine_image import examine_image
     from ...keys.image_encryption import is_encrypted_image
 
     if is_encrypted_image(data):
@@ -372,7 +377,7 @@ def _pixel_hash_of(data: bytes) -> bytes | None:
             advice="audit the image itself",
         )
     try:
-        return pixel_hash(decode_image(data))
+        return examine_image(data, "file").without_pixels()
     except ImageRejected as error:
         if error.code == "image-library":
             raise RefusedError("the file with this hash was not compared").because(error) from error

@@ -34,6 +34,15 @@ class Reproduction:
     """Why it could not be tried, if the caller required it."""
     refuted_authors: tuple[str, ...] = ()
     """The authors of other registrations of the image, whose model does not give it."""
+    further_data: str | None = None
+    """What the file holds besides the matching image and its metadata. The file is then not proven."""
+
+    def of_file_with(self, further_data: str | None) -> Reproduction:
+        """Return the result for a file that has the compared pixels, and `further_data` unless that is None."""
+        if further_data is None or not self.is_proven:
+            return self
+        text = f"the registered seed gives these pixels, but the file also holds {further_data}"
+        return replace(self, is_proven=False, text=text, further_data=further_data)
 
     def apply(self, judgement: Judgement) -> Judgement:
         """Return the result of an audit, corrected by this one. A match never lifts a withdrawal or adds trust."""
