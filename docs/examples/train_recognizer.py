@@ -1,12 +1,16 @@
-"""Trains a face recogniser on synthetic people alone, and tests it on LFW's pairs of real faces.
+"""Trains a face recogniser on synthetic people, then on any real ones, and tests it on LFW's pairs of real faces.
 
     python train_recognizer.py RUN --lfw lfw-deepfunneled/ --pairs pairs.txt --detector yunet.onnx
+    python train_recognizer.py RUN --real people/ --detector yunet.onnx
 
 The network starts from random weights, and sees only images and people's numbers. It uses a GPU if there is one.
-The folder RUN keeps the images and a checkpoint, so the same command continues after a stop.
+The folder RUN keeps the images and a checkpoint, so the same command continues after a stop. With --real,
+it also keeps small copies of the photographs, so protect it as you protect them.
 """
 
 import argparse
+import functools
+import hashlib
 import itertools
 import json
 import sys
@@ -15,7 +19,7 @@ from pathlib import Path
 import cv2
 import numpy as np
 import torch
-from PIL import Image
+from PIL import Image, ImageOps
 from torch import nn
 from torch.nn import functional
 
@@ -23,11 +27,15 @@ from facechain.gan import Portraits
 
 POINTS = np.float32([[40, 37], [87, 37], [63.5, 65], [43.5, 87], [83.5, 87]])
 """Where a portrait of 128 pixels has its eyes, its nose and the corners of its mouth."""
+TEST_ZOOMS, TRAINING_ZOOMS = (0.45, 0.55, 0.62, 0.7), (0.45, 0.62)
+"""The sizes at which the detector looks at a face. Training moves the faces anyway, so it needs less precision."""
 SIDE, EMBEDDING, BATCH = 64, 128, 128
 MARGIN, SCALE = 0.2, 20
 """The parameters of the CosFace loss (Wang et al. 2018)."""
 RATE, DECAY = 0.06, 7
 """The highest learning rate, and the weight decay times the square root of the number of steps."""
+CONTINUED_RATE = 0.015
+"""The highest learning rate of a network that has learned already. At `RATE`, it would forget the portraits."""
 SAVE_IMAGES, SAVE_STEPS = 2000, 100
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 
@@ -56,6 +64,37 @@ class BatchFolder:
             return np.array(image.convert("RGB")), self.rows[index]
 
 
+class PhotographFolder:
+    """Photographs in a subfolder for each person, framed like portraits. The face in the middle of each is taken."""
+
+    def __init__(self, folder, detector_file):
+        self.folder, self.detector_file = folder, detector_file
+        readable = {suffix for suffix, kind in Image.registered_extensions().items() if kind in Image.OPEN}
+        found = (file for person in folder.iterdir() if person.is_dir() for file in person.rglob("*"))
+        files = (file.relative_to(folder) for file in found if file.suffix.lower() in readable)
+        self.files = sorted(file for file in files if not any(part.startswith(".") for part in file.parts))
+        if len({file.parts[0] for file in self.files}) < 2:
+            sys.exit(f"{folder} needs a subfolder of photographs for each person, and at least two people.")
+
+    def digest(self):
+        """Return a short hash that changes when a photograph is added, removed, renamed or changed in size."""
+        listing = [(file.as_posix(), (self.folder / file).stat().st_size) for file in self.files]
+        return hashlib.sha256(ascii(listing).encode()).hexdigest()[:12]
+
+    def __len__(self):
+        return len(self.files)
+
+    def __getitem__(self, index):
+        file = self.files[index]
+        try:
+            with Image.open(self.folder / file) as image:
+                square = ImageOps.pad(ImageOps.exif_transpose(image).convert("RGB"), (250, 250))
+        except OSError as error:
+            raise OSError(f"Cannot read {self.folder / file}: {error}. Remove or repair it.") from error
+        face = align(np.array(square), open_detector(self.detector_file), TRAINING_ZOOMS)
+        return face, {"person": file.parts[0]}
+
+
 def shrink(image, side):
     return torch.from_numpy(cv2.resize(np.asarray(image), (side, side), interpolation=cv2.INTER_AREA))
 
@@ -71,9 +110,10 @@ def collect(faces, run, workers, side=SIDE):
     for first in range(0, len(faces), SAVE_IMAGES):
         path, indices = run / f"images-{side}-{first}.pt", range(len(faces))[first : first + SAVE_IMAGES]
         if not path.exists():
-            items = list(torch.utils.data.DataLoader(faces, None, sampler=indices, num_workers=workers))
-            small = torch.stack([shrink(image, side) for image, _ in items])
-            save((small, [row["person"] for _, row in items]), path)
+            loader = torch.utils.data.DataLoader(faces, None, sampler=indices, num_workers=workers)
+            # A worker's tensor keeps a file of shared memory open, so only a copy of it may stay.
+            small, shown = zip(*((shrink(image, side), row["person"]) for image, row in loader), strict=True)
+            save((torch.stack(small), list(shown)), path)
             print(f"{indices.stop} of {len(faces)} images", file=sys.stderr)
         small, shown = torch.load(path, weights_only=True)
         images.append(small)
@@ -155,8 +195,14 @@ class Muon(torch.optim.Optimizer):
             weight.sub_(update.view(weight.shape) + group["weight_decay"] * weight, alpha=group["lr"])
 
 
-def train(network, images, people, epochs, checkpoint):
+def train(network, images, people, epochs, checkpoint, *, continued=False):
+    """Teach the network these people. If it has learned others before, `continued` keeps what it knows."""
+    torch.manual_seed(0)
     centres = nn.Linear(EMBEDDING, int(people.max()) + 1, bias=False, device=DEVICE)
+    if continued:  # each person's centre starts where the network sees that person already
+        sums = torch.zeros_like(centres.weight).index_add(0, people.to(DEVICE), describe(network, images))
+        centres.weight.data = functional.normalize(sums)
+    rate = CONTINUED_RATE if continued else RATE
     per_epoch = -(-len(images) // BATCH)
     done, steps = 0, epochs * per_epoch
     decay = DECAY / max(steps, 1) ** 0.5
@@ -180,7 +226,7 @@ def train(network, images, people, epochs, checkpoint):
         loss = functional.cross_entropy(SCALE * cosines, shown)
         loss.backward()
         for optimizer in optimizers:
-            optimizer.param_groups[0]["lr"] = RATE * min(step / 40, 1 - step / (steps + 1))
+            optimizer.param_groups[0]["lr"] = rate * min(step / 40, 1 - step / (steps + 1))
             optimizer.step()
             optimizer.zero_grad()
         if step % SAVE_STEPS == 0 or step == steps:
@@ -194,13 +240,13 @@ def frame(image, points, wanted):
     return cv2.warpAffine(image, matrix, (128, 128), None, cv2.INTER_CUBIC, cv2.BORDER_REPLICATE), matrix
 
 
-def align(image, detector):
+def align(image, detector, zooms=TEST_ZOOMS):
     """Frame the face in the middle of a square RGB image like a portrait. If none is found, the middle is cut out.
 
     One detection is off by several pixels, so this takes the mean of several views, half of them mirrored.
     """
     points, estimates = ((POINTS - 64) / 256 + 0.5) * len(image), []
-    for zoom, mirrored in itertools.product((0.45, 0.55, 0.62, 0.7), (False, True)):
+    for zoom, mirrored in itertools.product(zooms, (False, True)):
         view, matrix = frame(image, points, (POINTS - 64) * zoom + 64)
         found = detector.detect(view[:, :: -1 if mirrored else 1, ::-1].copy())[1]
         if found is not None:
@@ -212,6 +258,7 @@ def align(image, detector):
     return frame(image, points, POINTS)[0]
 
 
+@functools.cache
 def open_detector(path):
     return cv2.FaceDetectorYN.create(str(path), "", (128, 128), 0.5)
 
@@ -228,18 +275,29 @@ def read_lfw(folder, listing, detector, side=SIDE):
 
 
 @torch.no_grad()
-def similarities(network, faces, pairs):
+def describe(network, faces):
+    """Return a vector of length 1 for each face, which is the mean of the face's and its mirror image's."""
     network.eval()
     vectors = [
         embed(network, part) + embed(network, part.flip(3)) for part in map(planes, faces.split(BATCH))
     ]
-    return functional.normalize(torch.cat(vectors)).cpu().numpy()[pairs].prod(1).sum(1)
+    return functional.normalize(torch.cat(vectors))
+
+
+def similarities(network, faces, pairs):
+    return describe(network, faces).cpu().numpy()[pairs].prod(1).sum(1)
 
 
 def fold_accuracies(scores, same):
     """Return the accuracy in each of ten folds, in per cent, with the threshold that is best for the other nine."""
     right = ((scores > np.sort(scores)[:, None]) == same).reshape(len(scores), 10, -1).mean(2)
     return 100 * right[(right.sum(1, keepdims=True) - right).argmax(0), range(10)]
+
+
+def measure(scores, same):
+    """Return the accuracy, its standard error, and the share of true pairs accepted if 1% of strangers are, in per cent."""
+    folds, threshold = fold_accuracies(scores, same), np.quantile(scores[~same], 0.99, method="higher")
+    return folds.mean(), folds.std(ddof=1) / 10**0.5, 100 * (scores[same] > threshold).mean()
 
 
 def parse_options(arguments):
@@ -250,7 +308,9 @@ def parse_options(arguments):
     add("--people", type=int, default=2000, help="default: %(default)s")
     add("--per-person", type=int, default=8, help="default: %(default)s")
     add("--variety", default="high", help="default: %(default)s")
-    add("--epochs", type=int, default=6, help="default: %(default)s")
+    add("--epochs", type=int, default=6, help="with 0, only --real is learned; default: %(default)s")
+    add("--real", type=Path, help="continue on these photographs, which have a subfolder for each person")
+    add("--real-epochs", type=int, default=12, help="default: %(default)s")
     add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
     add(
         "--side",
@@ -259,7 +319,7 @@ def parse_options(arguments):
         default=SIDE,
         help="width and height to which faces are scaled; default: %(default)s",
     )
-    add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate images")
+    add("--workers", type=int, default=torch.get_num_threads(), help="processes that generate or read images")
     add("--lfw", type=Path, help="LFW's images, in a folder for each person; without it, nothing is tested")
     add("--pairs", type=Path, help="LFW's pairs.txt")
     add("--detector", type=Path, help="YuNet's ONNX file")
@@ -268,11 +328,12 @@ def parse_options(arguments):
         path and path.exists() for path in (options.lfw, options.pairs, options.detector)
     ):
         parser.error("the test needs --lfw, --pairs and --detector, and all three must exist")
+    if options.real and not (options.real.is_dir() and options.detector and options.detector.exists()):
+        parser.error("--real needs a folder, and --detector to find the faces")
     return options
 
 
-def main(arguments=None):
-    options = parse_options(arguments)
+def learn_synthetic(network, options, checkpoint):
     if options.batch:
         faces = BatchFolder(Path(options.batch))
     else:
@@ -286,15 +347,31 @@ def main(arguments=None):
     options.run.mkdir(parents=True, exist_ok=True)
     save(source, record)
     images, people = collect(faces, options.run, options.workers, options.side)
-    network = new_network(options.width, options.side)
-    checkpoint = options.run / f"side-{options.side}-width-{options.width}-epochs-{options.epochs}.pt"
     train(network, images, people, options.epochs, checkpoint)
+
+
+def main(arguments=None):
+    options = parse_options(arguments)
+    real = PhotographFolder(options.real, options.detector) if options.real else None
+    network = new_network(options.width, options.side)
+    name = f"side-{options.side}-width-{options.width}-epochs-{options.epochs}"
+    checkpoint = options.run / f"{name}.pt"
+    if options.epochs or not real:
+        learn_synthetic(network, options, checkpoint)
+    if real:
+        checkpoint = options.run / f"real-{real.digest()}" / f"{name}-then-{options.real_epochs}.pt"
+        checkpoint.parent.mkdir(0o700, parents=True, exist_ok=True)
+        images, people = collect(real, checkpoint.parent, options.workers, options.side)
+        train(network, images, people, options.real_epochs, checkpoint, continued=options.epochs > 0)
+    if checkpoint.exists():
+        print(f"checkpoint: {checkpoint}")
     if options.lfw:
         tested, pairs, same = read_lfw(
             options.lfw, options.pairs, open_detector(options.detector), options.side
         )
-        folds = fold_accuracies(similarities(network, tested, pairs), same)
-        print(f"LFW: {folds.mean():.2f}%, with a standard error of {folds.std(ddof=1) / 10**0.5:.2f}")
+        accuracy, error, accepted = measure(similarities(network, tested, pairs), same)
+        print(f"LFW: {accuracy:.2f}%, with a standard error of {error:.2f}")
+        print(f"True pairs that are accepted when 1% of strangers are: {accepted:.1f}%")
 
 
 if __name__ == "__main__":

@@ -2,6 +2,9 @@
 
 import importlib.util
 import itertools
+import json
+import os
+import resource
 from pathlib import Path
 
 import cv2
@@ -71,6 +74,68 @@ def test_a_run_that_is_stopped_after_every_save_ends_like_an_unbroken_one(exampl
     torch.testing.assert_close(stopped, whole)
     with pytest.raises(SystemExit, match="holds the images of 4 x 4 portraits of high variety"):
         example.main(["stopped", *SMALL, "--variety", "low"])
+
+
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded", "ignore:This DataLoader will create")
+def test_workers_read_more_images_than_files_may_be_open(example):
+    Image.new("RGB", (128, 128)).save("face.png")
+    rows = (json.dumps({"file_name": "face.png", "person": row // 8}) for row in range(400))
+    Path("metadata.jsonl").write_text("\n".join(rows))
+    example.SAVE_IMAGES, limits = 2000, resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (len(os.listdir("/proc/self/fd")) + 200, limits[1]))  # noqa: PTH208
+    try:
+        example.main(["run", "--batch", ".", "--workers", "2", "--epochs", "0"])
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    images, people = torch.load("run/images-64-0.pt")
+    assert (len(images), len(set(people))) == (400, 50)
+
+
+@pytest.fixture
+def real(example):
+    """The options for a folder of two people with two photographs each, among files that are no photographs."""
+    rng = np.random.default_rng(0)
+    for name in ("Ann/1.JPG", "Ann/trip/2.png", "Bo/1.jpeg", "Bo/2.webp", ".thumbnails/1.png", "cover.png"):
+        Path("real", name).parent.mkdir(parents=True, exist_ok=True)
+        Image.fromarray(rng.integers(0, 100, (12, 9, 3), np.uint8)).save(Path("real", name))
+    for name in ("real/Ann/notes.pdf", "real/Bo/._1.jpeg", "yunet.onnx"):
+        Path(name).touch()
+    example.open_detector = lambda _: DotDetector()
+    return "--real", "real", "--detector", "yunet.onnx", "--real-epochs", "2"
+
+
+def test_real_people_are_learned_after_the_portraits_or_alone(example, real):
+    example.main(["run", *SMALL, *real, "--epochs", "0"])
+    assert not list(Path("run").glob("images-*"))
+    example.main(["run", *SMALL, *real, "--epochs", "20"])
+    (folder,) = Path("run").glob("real-*")
+    assert torch.load(folder / "images-48-0.pt")[1] == ["Ann", "Ann", "Bo", "Bo"]
+    portraits, continued, alone = (
+        torch.load(path)[1][0]["0.weight"]
+        for path in ("run/side-48-width-4-epochs-20.pt", *sorted(folder.glob("*-then-2.pt"), reverse=True))
+    )
+    assert 0 < (continued - portraits).norm() < (alone - portraits).norm() / 10
+
+
+def test_a_changed_folder_of_real_people_is_read_again(example, real):
+    example.main(["run", *SMALL, *real, "--epochs", "0"])
+    Path("real/Bo/2.webp").rename("real/Ann/3.webp")
+    example.main(["run", *SMALL, *real, "--epochs", "0"])
+    counts = {torch.load(path)[1].count("Ann") for path in Path("run").glob("real-*/images-*")}
+    assert counts == {2, 3}
+
+
+def test_a_folder_without_people_and_a_damaged_photograph_are_named(example, real):
+    with pytest.raises(SystemExit, match="real/Bo needs a subfolder of photographs for each person"):
+        example.main(["run", *real, "--real", "real/Bo"])
+    Path("real/Bo/2.webp").write_text("no image")
+    with pytest.raises(OSError, match=r"Cannot read real/Bo/2\.webp"):
+        example.main(["run", *SMALL, *real, "--epochs", "0"])
+
+
+def test_true_pairs_are_counted_at_the_threshold_that_one_stranger_in_100_passes(example):
+    scores = np.concatenate([np.arange(200), np.arange(200) + 48.5])
+    assert example.measure(scores, np.arange(400) >= 200)[2] == 25
 
 
 def test_a_fold_is_judged_with_the_threshold_of_the_other_nine(example):
