@@ -192,6 +192,27 @@ def test_a_reorganisation_of_the_node_is_followed(
     assert chain.encode() != old
 
 
+@pytest.mark.parametrize("lie", ["one header", "one page", "another branch"])
+def test_headers_that_make_no_progress_end_the_download(lie, monkeypatch):
+    monkeypatch.setattr("facechain.node.client.auditing.header_chain.PAGE_HEADERS", 3)
+    builder = ChainBuilder(make_genesis())
+    builder.mine_many(3)
+    node = ShownNode(builder)
+    page, start = node.items, builder.genesis_block
+    builder.mine_many(5, parent=builder.mine(parent=start, time_ms=start.header.time_ms + 11_000))
+    shown = {
+        "one header": page[:1] * 9,
+        "one page": page * 3,
+        "another branch": page + ShownNode(builder).items[3:],
+    }
+    node.items = shown[lie]
+    with pytest.raises(
+        CheckFailedError, match="missing-parent" if lie == "another branch" else "does not advance"
+    ):
+        follow(HeaderChain(builder.genesis), node)
+    assert len(node.asked) <= 4
+
+
 def _once(node: ShownNode) -> list[ProvenHeader]:
     """Return a node's headers with the first role proof only: the roles never change here."""
     return [item if number == 0 else replace(item, role=None) for number, item in enumerate(node.items)]

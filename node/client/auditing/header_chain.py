@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
 from ..base.errors import CheckFailedError, UsageError
+from ..base.responses import NoProgressError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -100,24 +101,29 @@ class HeaderChain:
         fork.
 
         Raises:
-            CheckFailedError: the node sent an invalid header.
+            CheckFailedError: the node sent an invalid header, or another one than was requested.
         """
         from ....consensus.audit.role_and_header_files import decode_frames
         from ....consensus.base.errors import ConsensusError, Temporary
 
         overlap, lowest = OVERLAP_HEADERS, self.client.base.height + 1
         first = max(lowest, self.client.tip.height + 1 - overlap)
+        can_go_back = True
         while True:
             count = 0
             try:
                 for item in decode_frames(await node.header_proofs(first, PAGE_HEADERS)):
                     self.accept(item, now_ms=now_ms)
+                    if (height := item.sealed.header.height) != first + count:
+                        expected = f"that of block {first + count}"
+                        raise NoProgressError(node.api, "headers", expected=expected, got=f"that of {height}")
                     count += 1
             except Temporary as error:
-                if error.code != "missing-parent" or count or first == lowest:
+                if error.code != "missing-parent" or count or first == lowest or not can_go_back:
                     raise _refused(node.api, error) from error
                 overlap *= 4
                 first = max(lowest, first - overlap)
+                can_go_back = first > lowest  # or a node could send the download back to its start for ever
                 continue
             except ConsensusError as error:
                 raise _refused(node.api, error) from error

@@ -101,6 +101,12 @@ async def follow(
                 raise
             if clock() + pause > (lost_at or clock()) + patience_seconds:
                 raise
+        else:
+            if lost_at is not None and clock() + pause > lost_at + patience_seconds:
+                raise UnreachableError(
+                    f"the node at {api.api} keeps ending its stream without an event",
+                    advice="ask another node",
+                )
         lost_at = lost_at or clock()
         await asyncio.sleep(pause)
         pause = min(2 * pause, PAUSE_SECONDS_MAX)

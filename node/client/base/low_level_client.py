@@ -8,6 +8,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
@@ -21,6 +23,7 @@ from .responses import (
     BlockName,
     Fields,
     NodeStatus,
+    NoProgressError,
     Proposals,
     Receipt,
     Roles,
@@ -205,35 +208,77 @@ class NodeApi(NodeSession):
             return []
 
     async def steps(
-        self, step: str | None = None, *, author: bytes | None = None
+        self, step: str | None = None, *, author: bytes | None = None, pages_max: int | None = None
     ) -> AsyncGenerator[RegisteredStep, None]:
         """Yield the registered image batches and steps in making images (such as training a model), newest first.
 
         `step` selects one type, such as `image-batch` or `training`. `author` selects one signing key.
+
+        Raises:
+            CheckFailedError: a page does not lead to older blocks, or there are more than `pages_max` pages.
         """
         query = {} if step is None else {"step": step}
         if author is not None:
             query["author"] = author.hex()
-        while True:
+        no_progress = partial(NoProgressError, self.api, "batches and stages")
+        seen: set[bytes] = set()
+        before = None
+        for number in count(1):
             page = Fields.of("stages", await self.get("/v1/stages", query))
-            for item in page.objects("stages"):
-                yield RegisteredStep.of(item)
-            if page.is_null("next_before"):
+            items = [RegisteredStep.of(item) for item in page.objects("stages")]
+            following = page.optional_number("next_before")
+            if before is not None and any(item.height >= before for item in items):
+                raise no_progress(expected=f"entries below block {before}", got="later ones")
+            # After a reorganisation, an entry can come again in a lower block. A whole page of them is no progress.
+            if following is not None and all(item.id in seen for item in items):
+                raise no_progress(expected="new entries or the end of the list", got="neither")
+            for item in items:
+                seen.add(item.id)
+                yield item
+            if following is None:
                 return
-            query["before"] = str(page.number("next_before"))
+            if following > (lowest := min(item.height for item in items)):
+                raise no_progress(expected=f"a next page below block {lowest}", got=f"one below {following}")
+            if number == pages_max:
+                raise no_progress(expected=f"at most {pages_max:,} pages", got="more")
+            before, query["before"] = following, str(following)
 
     async def batch_images(
-        self, batch: bytes, *, cluster: int | None = None
+        self, batch: bytes, *, cluster: int | None = None, record_count: int | None = None
     ) -> AsyncGenerator[BatchImage, None]:
-        """Yield the images of a registered batch. With `cluster`, yield only those in that group of similar faces."""
+        """Yield the images of a registered batch. With `cluster`, yield only those in that group of similar faces.
+
+        Pass `record_count` if the size of the batch is known. Otherwise the size on the first page counts.
+
+        Raises:
+            CheckFailedError: the node repeats images, or lists more than the batch has.
+        """
+        from ....consensus.payloads import MAX_BATCH_RECORDS
+
         query = {} if cluster is None else {"cluster": str(cluster)}
+        no_progress = partial(NoProgressError, self.api, f"the images of batch {batch.hex()}")
+        first = 0
         while True:
             page = Fields.of("images", await self.get(f"/v1/batches/{batch.hex()}/images", query))
-            for item in page.objects("images"):
-                yield BatchImage.of(item)
-            if page.is_null("next_first"):
+            if record_count is None:
+                record_count = min(
+                    page.optional_number("record_count") or MAX_BATCH_RECORDS, MAX_BATCH_RECORDS
+                )
+            images = [BatchImage.of(item) for item in page.objects("images")]
+            for image in images:
+                if not first <= image.index < record_count:
+                    expected = f"a record from {first} on, of {record_count} in all"
+                    raise no_progress(expected=expected, got=f"record {image.index}")
+                first = image.index + 1
+                yield image
+            if (following := page.optional_number("next_first")) is None:
                 return
-            query["first"] = str(page.number("next_first"))
+            if not images:
+                raise no_progress(expected="images or the end of the list", got="neither")
+            if not first <= following < record_count:
+                expected = f"a next page from record {first} on, of {record_count} in all"
+                raise no_progress(expected=expected, got=f"one from {following} on")
+            first, query["first"] = following, str(following)
 
     async def find(self, digests: Sequence[bytes]) -> tuple[ImageStatus, ...]:
         """Look up many pixel hashes or file hashes at once, and return the registration status of each."""

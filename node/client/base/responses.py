@@ -35,6 +35,20 @@ class AnswerError(CheckFailedError):
         )
 
 
+class NoProgressError(AnswerError):
+    """A node answers a request for the next page with one that does not follow, so that asking on might never end."""
+
+    def __init__(self, api: str, what: str, *, expected: str, got: str) -> None:
+        """`what` names the listing that the node at `api` was asked for."""
+        CheckFailedError.__init__(
+            self,
+            f"the node at {api} does not advance in its list of {what}",
+            expected=expected,
+            got=got,
+            advice="ask another node",
+        )
+
+
 class Receipt(StrEnum):
     """How far a submitted statement has got: queued at the node, relayed to peers, in a block, or confirmed.
 

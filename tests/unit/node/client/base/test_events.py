@@ -98,6 +98,14 @@ async def test_who_has_no_patience_is_told_that_the_node_went(serve: Serve) -> N
             await anext(stream)
 
 
+async def test_streams_that_end_without_an_event_use_up_the_patience(serve: Serve) -> None:
+    address = await serve(connections(tip(1), b"\n", b"\n"))
+    async with AsyncNodeClient(address, patience_seconds=0) as node, aclosing(node.events()) as stream:
+        await anext(stream)
+        with pytest.raises(UnreachableError, match="keeps ending its stream"):
+            await anext(stream)
+
+
 async def test_a_node_tells_of_blocks_and_receipts(keeper: ApiThread) -> None:
     async with AsyncNodeClient(keeper.url, token=keeper.token) as node, aclosing(node.events()) as stream:
         assert [event.kind for event in await first(stream, 1)] == ["tip"]
