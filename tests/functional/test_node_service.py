@@ -12,6 +12,7 @@ import pytest
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
+from facechain.node.mining.pacing import UNPACED
 from facechain.node.peers.dialer import WrongNetworkPeers
 from facechain.node.peers.rules import duplicate_connections
 from facechain.node.service import clock_ms
@@ -189,3 +190,14 @@ async def test_a_peer_that_is_connected_is_not_dialed(tmp_path: Path, genesis: G
         await listening.until(lambda: any(entry.last_try_ms for entry in book.entries()))
         tried = [entry.endpoint for entry in book.entries() if entry.last_try_ms]
         assert tried == [("127.0.0.1", closed)]
+
+
+@pytest.mark.parametrize(
+    "settings, is_paced", [({}, True), ({"mining_pacing": False}, False)], ids=["default", "turned off"]
+)
+async def test_setting_mining_pacing_reaches_the_miner(tmp_path, settings, is_paced):
+    genesis = make_genesis(time_ms=clock_ms() - 3_600_000, spacing_ms=60_000)
+    async with live_node(tmp_path, genesis, **settings) as live:
+        await live.node.submit_block(ChainBuilder(genesis).mine())
+        situation = await live.node.mining_situation(PRODUCER.public)
+    assert (situation.pace != UNPACED) is is_paced

@@ -6,16 +6,18 @@ import aiohttp
 import numpy as np
 import pytest
 
-from facechain.consensus.payloads import Retract
+from facechain.consensus.payloads import Retract, RoleApproval
+from facechain.consensus.reinstatement import Target
 from facechain.node.service import clock_ms
 from facechain.node.wire.errors import DisconnectReason
 from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import Files, GetFiles, GetHeaders, GetHeldFiles, Headers, HeldFiles
-from support.chain import SUBMITTER, ChainBuilder, make_genesis
+from support.chain import ADMIN, STRANGER, SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
 from support.peer import gone, peer_of, receive
 from support.pictures import describe, encode_png, make_picture, picture_batch
+from support.statements import reinstate, withdraw
 
 
 @pytest.fixture
@@ -120,3 +122,38 @@ async def test_older_peers_are_asked_nothing_and_wrong_bytes_end_a_connection(tm
         assert not holds(node, picture)
         await old.send(GetHeaders(locator=(genesis.network_id,), stop_hash=bytes(32)))
         assert await receive(old, Headers)
+
+
+@pytest.mark.parametrize("quorum", [1, 2], ids=["by the proposal", "by an approval"])
+async def test_reinstated_image_is_fetched_again(tmp_path, quorum):
+    genesis = make_genesis(
+        administrators=(ADMIN, STRANGER), quorum=quorum, version=3, time_ms=clock_ms() - 3_600_000
+    )
+    builder, (kept, picture, later) = ChainBuilder(genesis), map(make_picture, range(3))
+    payload, header = picture_batch([kept, picture])
+    batch = builder.statement(SUBMITTER, payload, batch=header)
+    target = Target(statement=batch.id, record=1)
+
+    async def mine(key, payload, **header):
+        statement = builder.statement(key, payload, **header)
+        await first.node.submit_block(builder.mine([statement]))
+        return statement
+
+    async with live_node(tmp_path / "a", genesis) as first:
+        await first.node.submit_block(builder.mine([batch]))
+        await upload(first, kept, picture)
+        await mine(SUBMITTER, withdraw(target))
+        async with live_node(tmp_path / "b", genesis, peers=[first]) as second:
+            await second.until(lambda: holds(second, kept))
+            assert not holds(second, picture)
+            proposal = await mine(ADMIN, reinstate(target))
+            if quorum == 2:
+                # Once the node has a later image and plans no search, only the approval can make it look again.
+                payload, header = picture_batch([later])
+                await mine(SUBMITTER, payload, batch=header)
+                await upload(first, later)
+                plans = second.node.hub.images.fetcher._agenda
+                await second.until(lambda: holds(second, later) and plans.seconds_until_next(0) is None)
+                assert not holds(second, picture)
+                await mine(STRANGER, RoleApproval(proposal=proposal.id))
+            await second.until(lambda: holds(second, picture))
