@@ -152,3 +152,10 @@ def _soft_limit(name: str) -> int:
 
     soft, _ = resource.getrlimit(getattr(resource, name))
     return sys.maxsize if soft == resource.RLIM_INFINITY else soft
+
+
+def free_inodes(folder: Path) -> int | None:
+    """Return how many more files the file system of `folder` can hold, or None if it states no such limit."""
+    statvfs = getattr(os, "statvfs", None)
+    found = statvfs(folder) if statvfs else None
+    return int(found.f_favail) if found and found.f_files else None
