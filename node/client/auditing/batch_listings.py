@@ -5,7 +5,7 @@ Nodes up to release 0.5.0 have no routes for these questions. Their general list
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_groups import GroupMember, choose_parts
 from ....consensus.enums_and_permissions import Kind
@@ -16,6 +16,9 @@ from ..base.responses import Fields
 if TYPE_CHECKING:
     from ....consensus.image_records import Records
     from ..base.low_level_client import NodeApi
+
+SEARCHED_PAGES_MAX: Final = 2_000
+"""Most pages of batches that are read from an old node, so that one which invents batches cannot go on for ever."""
 
 
 async def list_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
@@ -36,7 +39,11 @@ async def list_withdrawals(
     except NotFoundError as error:
         if not _is_unknown_route(error):
             raise
-    withdrawn = [image.index async for image in client.batch_images(part) if image.result == "withdrawn"]
+    withdrawn = [
+        image.index
+        async for image in client.batch_images(part, record_count=len(records))
+        if image.result == "withdrawn"
+    ]
     files = await client.find(records.file_hashes())
     erased = (index for index, file in enumerate(files) if file.file_state is FileState.ERASED)
     return frozenset(withdrawn), frozenset(erased)
@@ -46,7 +53,7 @@ async def _search_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
     members: dict[bytes, list[GroupMember]] = {}
     group, part = batch, None
     try:
-        async for step in client.steps(Kind.IMAGE_BATCH.label):
+        async for step in client.steps(Kind.IMAGE_BATCH.label, pages_max=SEARCHED_PAGES_MAX):
             if step.content.get("batch") is None:  # pruned
                 continue
             header = Fields.of("batch", step.content["batch"])
