@@ -157,6 +157,7 @@ def test_proposals_of_a_thief_are_marked_and_refused(start, monkeypatch, version
             assert (code, "--force" in text) == (5, True)
         if name:
             net.json(f"role revoke-stolen carol --suspect-since {since} --key {name} --wait 1")
+    assert "revoked as stolen" in net.page("network")
     assert rows[honest].endswith("0 of 2")
     assert not net.run(f"role approve {honest} --key bob")[0]
     assert f"role approve {honest}" in advice_of_doctor(net)
