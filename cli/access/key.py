@@ -267,11 +267,13 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     from ...consensus.base.signing import Purpose
     from ...consensus.enums_and_permissions import Kind
     from ...consensus.payloads import KeyRotate
+    from ...node.client.administering.proof_reach import has_checkpoint
     from ...node.client.administering.role_checks import check_rotation
 
     old, new = signing.author(), signing.open_key(new_key)
     consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)
-    warn(signing.ask(lambda client: check_rotation(client, old.key.public, force=force)))
+    only_warns = force or not signing.ask(has_checkpoint)
+    warn(signing.ask(lambda client: check_rotation(client, old.key.public, force=only_warns)))
     signing.submit(
         "rotation", Kind.KEY_ROTATE, KeyRotate(new_key=new.public, consent=consent), author=old.key
     )

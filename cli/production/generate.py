@@ -52,6 +52,7 @@ def generate(
     """
     from ...gan.batch.provenance import generation_only
     from ...gan.faces.generation import Renderer, write_images
+    from ...gan.faces.output_folder import record_hashes
     from ...gan.provenance_records import write_stages
 
     value = batch_seed(seed)
@@ -68,6 +69,7 @@ def generate(
     with progress_bar(count, "generate") as advance:
         written = write_images(renderer, out, count=count, first=first, on_image=lambda: advance(1))
     write_stages(out, generation_only(stages, written=written, loaded=loaded, renderer=renderer))
+    record_hashes(out, has_table=renderer.portraits is not None)
     show(
         {
             "out": str(out),

@@ -6,6 +6,7 @@ no later step can see it.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
@@ -16,6 +17,9 @@ from ...media.pixels.png_batch_decoder import has_only_pixels
 from ..data.list_files import File
 from ..errors import DatasetError
 
+_log: Final = logging.getLogger(__name__)
+
+LINKS_SHOWN: Final = 10
 _ONLY_GENERATED: Final = "a produced batch has only wholly AI-generated images"
 
 
@@ -28,9 +32,9 @@ def check_other_file(file: File) -> None:
 
 
 def check_locations(root: Path, names: Sequence[str]) -> None:
-    """Raise `DatasetError` if the images `names` lie in the output of `anonymize`, or a stray link leads out of `root`.
+    """Raise `DatasetError` if the images `names` lie in the output of `anonymize`, or links among them lead there.
 
-    Links are followed if every image is one, as in a selection of files or a download cache.
+    Other links out of `root` are named in a warning, unless every image is one, as in a download cache.
     """
     real = root.resolve()
     targets = ((name, (real / name).resolve()) for name in (names if real.is_dir() else ()))
@@ -39,9 +43,12 @@ def check_locations(root: Path, names: Sequence[str]) -> None:
         if record := record_above(folder / RECORD_FILE):
             raise _anonymized(f"{record} shows that {root} has anonymised photographs")
     if 0 < len(outside) < len(names):
-        raise DatasetError(
-            f"{root / next(iter(outside))} is a symbolic link to a file outside the folder",
-            hint="if it belongs in the batch, put a copy in its place",
+        links = [f"{root / name} -> {target}" for name, target in outside.items()]
+        _log.warning(
+            "warning: symbolic links bring images from outside the folder into the batch (%d), so check that "
+            "these are generated too: %s",
+            len(links),
+            ", ".join(links[:LINKS_SHOWN]) + (", ..." if links[LINKS_SHOWN:] else ""),
         )
 
 

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from ...consensus.latent_vectors import MAX_INDEX
 from ...media.dataset.people import portrait_columns
-from ...media.dataset.table import FILE_NAME, METADATA_FILE, write_metadata
+from ...media.dataset.table import FILE_NAME, write_metadata
 from ...media.files.atomic_write import write_atomically
 from ...media.pixels.png_encoding import PNG_COMPRESSION as PNG_COMPRESSION  # noqa: PLC0414 - released under this path
 from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - same
@@ -31,9 +31,11 @@ from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import ConfigError, check_range
 from ..json_files import canonical_json
 from ..model.latents import latent_batch
-from ..provenance_records import STAGE_FILE
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
+from .output_folder import MANIFEST_FILE as MANIFEST_FILE  # noqa: PLC0414 - released under this path
+from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - same
+from .output_folder import clear_output_folder
 from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
@@ -56,8 +58,6 @@ With more, PyTorch splits its sums among them, and the pixels would depend on th
 """
 PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
-MANIFEST_FILE = "manifest.json"
-MANIFEST_FORMAT = "facechain-manifest-1"
 OUTPUT_PIXEL_BYTES = 48
 """The memory for each pixel of a micro-batch while it is rounded: four copies of three float32 values."""
 
@@ -278,10 +278,11 @@ def write_images(
     """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
     A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
-    asked to show. Raises `ConfigError` if `out` already contains PNG files, or a file that would be replaced.
+    asked to show. Raises `ConfigError` if `out` already contains PNG files, or a file of the user's that would
+    be replaced.
     """
     out.mkdir(parents=True, exist_ok=True)
-    _check_unused(out, has_table=renderer.portraits is not None)
+    clear_output_folder(out, has_table=renderer.portraits is not None)
     objects: list[ImageObject] = []
     started = time.monotonic()
     for index, pixels in renderer.render(range(first, first + count)):
@@ -309,16 +310,3 @@ def write_images(
         manifest_digest=hashlib.sha256(manifest).digest(),
         images_per_second=count / max(time.monotonic() - started, 1e-9),
     )
-
-
-def _check_unused(out: Path, *, has_table: bool) -> None:
-    """Refuse a folder in which `generate` would overwrite a file. Some file systems ignore the case of letters."""
-    written = {MANIFEST_FILE, STAGE_FILE, *([METADATA_FILE] if has_table else [])}
-    names = sorted(path.name for path in out.iterdir())
-    if any(name.lower().endswith(".png") for name in names):
-        raise ConfigError(f"the output folder {out} already contains images", hint="choose another --out")
-    if taken := [name for name in names if name.lower() in written]:
-        raise ConfigError(
-            f"the output folder {out} already contains {' and '.join(taken)}, which would be overwritten",
-            hint="choose another --out",
-        )

@@ -320,8 +320,7 @@ def test_returning_administrator_repairs_proofs_after_two_rotations(start):
 
 def test_former_key_repairs_proofs_after_a_sole_administrator_rotated(start):
     net = start(version=3, administrators=(ALICE,), quorum=1)
-    assert net.run("key rotate new --key alice")[0] == 5
-    net.json("key rotate new --key alice --force")
+    net.json("key rotate new --key alice")
     net.register(LAB, 1)
     net.checkpoint(NEW)
     assert "admin again and run: facechain checkpoint create 1" in doctor(net)["proofs"].cure

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.audit.checkpoint_chain import MAX_LINKS, check_links
 from ....consensus.base.errors import ConsensusError
 from ..auditing.trust_store import fetch_links
-from ..base.errors import ClientError
+from ..base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:
     from ..base.checkpoint_status import Checkpoints
@@ -43,6 +43,14 @@ def limit_warning(checkpoints: Checkpoints) -> str:
         f"proof files need {checkpoints.links.count} of at most {MAX_LINKS} checkpoints, and each change of "
         "administrators can add one"
     )
+
+
+async def has_checkpoint(client: NodeApi) -> bool:
+    """Return whether any block is final. Until one is, no proof file depends on the administrators' keys."""
+    try:
+        return await client.checkpoint() is not None
+    except NotFoundError:
+        return False
 
 
 async def check_proof_reach(client: NodeApi, checkpoints: Checkpoints) -> ProofReach | None:

@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import json
+import os
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ....consensus.base.hashing import sha256
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.card import add_registration
-from ....media.dataset.registration_file import FolderRegistration, write_registration
+from ....media.dataset.registration_file import (
+    FORMAT,
+    REGISTRATION_FILE,
+    FolderRegistration,
+    read_registration,
+    write_registration,
+)
 from ....media.errors import FileRejected
 from ..batch.batch_reader import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE
 
@@ -22,7 +31,8 @@ def note_registration(
 ) -> list[str]:
     """Write `registration.json` and complete the card, once a node has all parts. Return a warning if that fails.
 
-    Archives and plain folders are left alone, and so is a folder that now holds another batch.
+    Archives and plain folders are left alone, and so is a folder that now holds another batch. A
+    `registration.json` of the user's own is kept, with a warning.
     """
     parts, draft = tuple(part.id for part in receipt.parts if part.id is not None), saved.draft()
     try:
@@ -35,12 +45,38 @@ def note_registration(
             batch=parts[0] if len(parts) == 1 else receipt.group,
             parts=parts,
         )
-        write_registration(folder, registration)
+        warnings = _write_unless_foreign(folder, registration)
         is_published = draft.publication is Publication.PUBLISHED
         add_registration(folder, registration, is_published=is_published, is_generated=draft.micro_batch > 0)
     except (OSError, FileRejected) as error:
         return [f"the batch's id could not be written into {folder}: {error}"]
+    return warnings
+
+
+def _write_unless_foreign(folder: Path, registration: FolderRegistration) -> list[str]:
+    path = folder / REGISTRATION_FILE
+    try:
+        found = read_registration(folder)
+        is_foreign = found is None and os.path.lexists(path) and path.lstat().st_size > 0
+    except FileRejected:
+        found, is_foreign = None, not _is_damaged_registration(path)
+    if is_foreign:
+        warning = (
+            f"{path} is not a file of this facechain, and is left as it is. To have the batch's id written there "
+            "for its recipients, rename the file and submit the folder again"
+        )
+        return [warning]
+    if found != registration:
+        write_registration(folder, registration)
     return []
+
+
+def _is_damaged_registration(path: Path) -> bool:
+    """Tell a damaged file of facechain's from one that only mentions its format, or has a later one."""
+    data = path.read_bytes()
+    with suppress(ValueError, RecursionError):
+        return isinstance(content := json.loads(data), dict) and content.get("format") == FORMAT
+    return f'"format":"{FORMAT}"'.encode() in data
 
 
 def _holds(folder: Path, saved: OutboxBatch) -> bool:

@@ -95,13 +95,13 @@ def test_an_image_that_states_another_origin_is_refused(term, words):
         pixels()
 
 
-def test_a_stray_link_out_of_the_folder_is_refused_but_a_folder_of_links_is_read():
+def test_a_stray_link_out_of_the_folder_is_named_but_a_folder_of_links_is_not(caplog):
     save("holiday.png", root=Path())
     (FACES / "link.png").symlink_to("../holiday.png")
-    assert len(pixels()) == 1
+    assert (len(pixels()), caplog.text) == (1, "")
     save("a.png")
-    with pytest.raises(DatasetError, match=r"link\.png is a symbolic link"):
-        pixels()
+    assert len(pixels()) == 2
+    assert f"link.png -> {Path('holiday.png').resolve()}" in caplog.text
 
 
 @pytest.mark.parametrize(
