@@ -1,6 +1,7 @@
 """Wheel, sdist and editable install hold the same package, and what is installed without extras is a validator."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -9,6 +10,7 @@ import urllib.request
 import zipfile
 from email import message_from_string
 from email.message import Message
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
@@ -120,10 +122,23 @@ def test_wheel_holds_the_package_and_nothing_beside_it(wheel: Path) -> None:
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
 
+def test_every_packaged_model_has_terms_that_the_metadata_declares(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        names = archive.namelist()
+        terms = archive.read(
+            next(name for name in names if name.endswith("licenses/LICENSE-MODELS"))
+        ).decode()
+    licences = ["Apache-2.0", *re.findall(r"^\d\. (\S+)$", terms, re.MULTILINE)]
+    assert metadata(wheel)["License-Expression"] == " AND ".join(licences)
+    listed = re.findall(r"^    (\S+/\S+)  ", terms, re.MULTILINE)
+    models = [name.removeprefix("facechain/") for name in names if name.endswith((".onnx", ".safetensors"))]
+    assert models
+    assert [name for name in models if not any(fnmatch(name, pattern) for pattern in listed)] == []
+
+
 def test_metadata_names_the_distribution_and_keeps_torch_out_of_the_base(wheel: Path) -> None:
     described = metadata(wheel)
     assert described["Name"] == "facechain-node"
-    assert described["License-Expression"] == "Apache-2.0"
     required = [Requirement(text) for text in described.get_all("Requires-Dist", [])]
     assert {entry.name for entry in required if entry.marker is None}.isdisjoint(PRODUCER_ONLY)
     assert set(described.get_all("Provides-Extra", [])) >= {"producer", "s3", "c2pa", "ray", "dp", "dev"}
