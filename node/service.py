@@ -43,6 +43,7 @@ from .index.lazy_block import blocks_in_memory
 from .index.role_holders import producers_at
 from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
+from .mining.catch_up import CatchUp, PeerProgress
 from .mining.controller import MinerController, MiningSituation, mining_situation
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
@@ -50,6 +51,7 @@ from .peers.networking_service import Peering
 from .peers.operator_commands import PeerAdmin
 from .settings.config import NodeConfig
 from .settings.value_types import Endpoint
+from .store.catch_up_marker import CATCH_UP_NAME, mark_if_lost
 from .store.errors import StoreError
 from .store.interface import Store
 from .store.lmdb_store import LmdbStore
@@ -57,6 +59,7 @@ from .sync.equivocation import Equivocations
 from .sync.sync_progress import BlockRate
 from .wire.address_groups import host_and_port
 from .wire.handshake import PROTOCOL_VERSIONS, LocalNode
+from .wire.tls import CERTIFICATE_FILE
 
 RATE_WINDOW_SECONDS = 10.0
 """The period over which the reported rate of blocks per second is averaged."""
@@ -135,6 +138,9 @@ class Node:
                 config.mining_workers, backend_from_setting(config.mining_backend)
             )
         self.miner = self._build_miner()
+        self._catch_up = CatchUp(
+            config.layout.store / CATCH_UP_NAME, self._peer_progress, has_blocks=chain.tree.tip.height > 0
+        )
         self._is_sole_producer = False
         """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
         self._first_producers = frozenset(
@@ -187,6 +193,7 @@ class Node:
             pinned={item.height: item.block_hash for item in config.checkpoints},
             minimum_chainwork=config.minimum_chainwork,
         )
+        mark_if_lost(config.layout.store, has_run_before=(config.data_dir / CERTIFICATE_FILE).exists())
         with LmdbStore.open(config.layout.store) as store:
             chain = ChainState.open(store, genesis, policy, versions=versions)
             yield cls(config, keys, store, chain, register=register, marking=marking)
@@ -240,6 +247,8 @@ class Node:
                 ]
                 if self.miner is not None:
                     running.append(tasks.create_task(self._mine(self.miner), name="miner"))
+                else:
+                    running.append(tasks.create_task(self._catch_up.without_mining(), name="catch-up"))
                 await stop.wait()
                 for task in running:
                     task.cancel()
@@ -284,12 +293,22 @@ class Node:
 
     async def _mine(self, miner: MinerController) -> None:
         """Run the miner, pausing it while the store is failing."""
+        await self._catch_up.before_mining(is_enabled=self.config.mining_catch_up)
         while True:
             await self.runner.until_it_works()
             try:
                 await miner.run()
             except StoreError as error:
                 _log.warning("mining is paused until the store works again: %s", error)
+
+    def _peer_progress(self) -> PeerProgress:
+        sync, admin = self.hub.sync, self.peering.admin
+        heights = [link.claimed_height for link in admin.named_links() if sync.has_status(link.id)]
+        return PeerProgress(
+            has_peers=bool(self.config.peers or admin.named()),
+            is_answered=bool(heights),
+            is_behind=max(heights, default=0) > self.chain.tree.tip.height or sync.is_behind(),
+        )
 
     def _on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
         tip = self.chain.tree.tip
@@ -445,6 +464,7 @@ class Node:
             missing_files=None if self.hub.images.upkeep is None else self.hub.images.upkeep.missing_files,
             mining=self.miner is not None,
             may_mine=self.miner is None or not self.miner.is_barred,
+            mining_waits=self._catch_up.is_waiting,
             peer_address=self.config.advertise or self._listening,
             sole_producer=self._is_sole_producer,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,

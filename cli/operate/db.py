@@ -196,6 +196,8 @@ def restore(*, backup: Path, replace: bool, allow_damaged: bool, data_dir: DataD
 
     If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
     exits with 2.
+
+    After a restore, a miner with configured peers waits until it has caught up with one of them.
     """
     from ...node.maintenance.backups.restore import restore as put_back
 
@@ -269,7 +271,8 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
     """Rebuild the state and indexes from the stored blocks.
 
     This needs as much free disk space as the store takes. Blocks that cannot be read are left out and listed.
-    If the command is interrupted, the store stays as it was.
+    If the command is interrupted, the store stays as it was. If the store has blocks of a protocol version that
+    this release does not know, the command changes nothing and exits with 6.
     """
     from ...node.maintenance.reindex import reindex as rebuild
 

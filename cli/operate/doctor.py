@@ -85,6 +85,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         good,
         problem,
     )
+    from ...node.maintenance.doctor_peer_versions import examine_peer_versions
     from ...node.maintenance.doctor_quorum_checks import examine_decisions
     from ...node.maintenance.doctor_status_checks import examine_status
     from ...node.maintenance.find_and_stop_node import api_address
@@ -113,6 +114,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0])
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
+    yield from examine_peer_versions(status, peers["peers"])
     yield from examine_peers(status["peers"], peers["named"], bans["bans"])
 
 

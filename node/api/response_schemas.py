@@ -163,7 +163,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
-            "stale_tip", "missing_files",
+            "stale_tip", "missing_files", "mining_waits",
             "sole_producer",
             network_id=HEX,
             name=TEXT,
@@ -182,6 +182,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             mining=FLAG,
             sole_producer=FLAG,
             hash_rate=REAL,
+            mining_waits=maybe(record(reason=TEXT, cure=TEXT)),
             mining_failure=maybe(TEXT),
             uptime_seconds=REAL,
             height=NUMBER,

@@ -12,6 +12,7 @@ is tried.
 from __future__ import annotations
 
 import logging
+from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -26,13 +27,13 @@ from ...consensus.params import Genesis, Params
 from ...consensus.state import StateView
 from ...consensus.state_transition import genesis_block
 from ...consensus.statement import Statement
-from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule
+from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
 from ..index.block_store import operator_refusals, write_connected, write_header_and_body, write_refused
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
 from ..store.errors import StoreError
-from ..store.interface import Store, Writer
+from ..store.interface import Reader, Store, Writer
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
 from ..store.record_runs.absence_proof_trees import RunTrees
 from ..store.record_runs.bloom_filters import RunFilters
@@ -191,7 +192,9 @@ class ChainState(ChainReading):
             missing_marks = load_headers(
                 reader, self.tree, EvictedHeaderReader(self.store), keep=self.old_headers.keep
             )
-            height = self.tree.tip.height
+            height, tip = self.tree.tip.height, ChainReader(reader).sealed_header(self.tree.tip.hash)
+            if tip is not None and tip.header.version not in self.versions:  # not to be mistaken for damage
+                raise UpgradeNeeded(tip.header.version, _first_of_version(reader, tip))
             marks = StoredHeights(
                 checkpoint=read_stored_height(reader, CHECKPOINT_KEY, highest=height),
                 pruned_below=read_stored_height(reader, PRUNED_KEY, highest=height),
@@ -489,3 +492,13 @@ class ChainState(ChainReading):
     def forget_flushed(self) -> None:
         """Drop from memory the blocks that :meth:`flush_pending` wrote."""
         self.waiting.drop_blocks()
+
+
+def _first_of_version(reader: Reader, tip: SealedHeader) -> int:
+    """Return the height of the active chain's first block that has the protocol version of `tip`."""
+    chain = ChainReader(reader)
+
+    def version_at(height: int) -> int:
+        return (chain.sealed_header(chain.block_hash(height) or b"") or tip).header.version
+
+    return bisect_left(range(tip.height), tip.header.version, key=version_at)

@@ -12,7 +12,9 @@ RESTORE_ADVICE: Final = "restore a backup or have their author submit them again
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
     """Check the answer of `GET /v1/status`. Nodes up to release 0.5.0 lack the fields that are read here."""
-    if stale := status.get("stale_tip"):
+    if waits := status.get("mining_waits"):
+        yield warning("mining", waits["reason"], waits["cure"])
+    elif stale := status.get("stale_tip"):
         yield warning("chain", stale["reason"], stale["cure"])
     if missing := status.get("missing_files"):
         yield _published_files(missing)

@@ -26,6 +26,7 @@ from ..store.schema import Table, height_key
 from .errors import damage_at
 from .open_store import exclusive_access, require_store
 from .progress import Progress, silent
+from .protocol_versions import check_known_versions
 from .replace_data_file import compact
 from .verify_index import decode_payloads
 
@@ -65,6 +66,7 @@ def prune_store(store: Store, keep: int, *, progress: Progress = silent) -> Prun
         top = reader.count(Table.ACTIVE) - 1
         before = stored_number(reader, PRUNED_KEY)
         below = max(before, top - max(keep, KEEP_MIN) + 1, 0)
+        check_known_versions(reader, "the store", below=below)
         dead = _dead_branches(reader, below)
     if below > before:
         store.transact(lambda writer: delete_blocks(writer, dead))

@@ -27,6 +27,7 @@ from ..store.schema import OLDEST_SCHEMA, Table
 from .errors import MaintenanceRefused, damage_at
 from .open_store import ReadOnlyStore, exclusive_access
 from .progress import STEP_ROWS, Progress, silent
+from .protocol_versions import check_known_versions
 from .replace_data_file import new_file
 
 NAMED_MAX: Final = 20
@@ -66,13 +67,15 @@ class _OldHeaders:
 def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
     """Rebuild the store in `folder`.
 
-    Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space)
-    or StoreError. The old file is then unchanged.
+    Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space),
+    NewerReleaseNeeded or StoreError. The old file is then unchanged.
     """
     with exclusive_access(folder):
         check_file(folder)
         if problem := find_damage(folder):
             raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
+        with ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source, source.read() as reader:
+            check_known_versions(reader, folder)
         with (
             new_file(folder) as work,
             ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,

@@ -11,6 +11,7 @@ An imported store has no undo data at or below the snapshot, so it cannot reorga
 from __future__ import annotations
 
 import struct
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -25,14 +26,16 @@ from ...consensus.base.kv import Bucket
 from ...consensus.block import Block, Body, SealedHeader
 from ...consensus.chain import BlockTree
 from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.params import Genesis
+from ...consensus.params import DRAFTS, Genesis
 from ...consensus.state import TREES, StateView, state_root, sub_roots
 from ...consensus.state_transition import genesis_block
+from ...consensus.upgrade import SUPPORTED_VERSIONS
 from ...consensus.validation import check_body, check_header, check_seal
 from ...media.files.atomic_write import staged
 from ..index.block_store import write_header_and_body
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
 from ..settings.run_as_data_dir_owner import access_to
+from ..store.catch_up_marker import mark_behind
 from ..store.instance_lock import InstanceLock
 from ..store.interface import Writer
 from ..store.lmdb_file_check import DATA_NAME
@@ -42,6 +45,7 @@ from ..store.schema import Table, height_key
 from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore
 from .progress import STEP_ROWS, Progress, silent
+from .protocol_versions import NewerReleaseNeeded
 from .replace_data_file import new_file, sync_file
 from .snapshot_file import SnapshotFrame, SnapshotWriter, read_frames
 from .snapshot_pruned import export_pruned_blocks, import_pruned_blocks, verify_pruned_import
@@ -137,7 +141,7 @@ def import_snapshot(
 
     `network` is the id of the network that the snapshot must belong to; None accepts any. Raises
     MaintenanceRefused if a store exists, or if the snapshot's last block or network is not the required one.
-    Also raises StoreLocked, SnapshotDamage or StoreError.
+    Also raises StoreLocked, NewerReleaseNeeded, SnapshotDamage or StoreError.
     """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with InstanceLock.acquire(folder):
@@ -151,6 +155,7 @@ def import_snapshot(
                 imported = _begin(frames, expected, network)
                 with LmdbStore.open(work) as store:
                     _fill(store, imported, frames, progress)
+            mark_behind(folder)
     return SnapshotSummary(
         network=imported.genesis.network_id,
         height=imported.height,
@@ -180,7 +185,7 @@ def _as_snapshot_damage(file: Path) -> Iterator[None]:
 
 
 def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, network: bytes | None) -> _Import:
-    genesis = Genesis.decode(_take(frames, SnapshotFrame.GENESIS))
+    genesis = _read_genesis(frames)
     if network is not None and genesis.network_id != network:
         raise MaintenanceRefused(
             f"the snapshot is of network {genesis.network_id.hex()}, but this data directory belongs to "
@@ -196,6 +201,16 @@ def _begin(frames: Iterator[tuple[SnapshotFrame, bytes]], expected: bytes, netwo
         )
     sealed = genesis_block(genesis)[0].sealed
     return _Import(genesis, BlockTree(sealed, genesis.params), height, target, root, [sealed])
+
+
+def _read_genesis(frames: Iterator[tuple[SnapshotFrame, bytes]]) -> Genesis:
+    try:
+        return Genesis.decode(_take(frames, SnapshotFrame.GENESIS))
+    except DecodeError as error:
+        if error.what != "protocol draft" or int(str(error.got)) <= max(DRAFTS.values()):
+            raise
+        deque(frames, maxlen=0)  # the checksum at the end shows whether the number is merely damaged
+        raise NewerReleaseNeeded("the snapshot", version=int(str(error.got)) - 1, height=0) from error
 
 
 def _take(frames: Iterator[tuple[SnapshotFrame, bytes]], kind: SnapshotFrame) -> bytes:
@@ -250,8 +265,10 @@ def _add_header(imported: _Import, sealed: SealedHeader) -> None:
     parent = imported.tree.get(sealed.header.previous)
     if parent is None or parent.hash != imported.headers[-1].hash:
         raise DecodeError("header", expected="a child of the previous header", got=sealed.hash.hex())
-    check_header(sealed.header, imported.tree.context(parent), imported.genesis.params)
     check_seal(sealed, imported.genesis.network_id)
+    if sealed.header.version > max(SUPPORTED_VERSIONS):
+        raise NewerReleaseNeeded("the snapshot", version=sealed.header.version, height=sealed.height)
+    check_header(sealed.header, imported.tree.context(parent), imported.genesis.params)
     imported.tree.restore(sealed)
     imported.headers.append(sealed)
 

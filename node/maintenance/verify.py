@@ -31,6 +31,7 @@ from .backups.contents import inspect_backup, is_backup
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
+from .protocol_versions import check_known_versions
 from .verify_chain import check_bodies, check_headers
 from .verify_images import check_images
 from .verify_index import check_indexes
@@ -94,6 +95,7 @@ def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Ver
     Raises:
         StoreLocked: a node is using the store.
         StoreDamage, StoreCorrupt: damage was found. The check stops at the first.
+        NewerReleaseNeeded: the store has blocks of an unknown protocol version.
         StoreSchema: this software cannot read the store's format version.
         MaintenanceRefused: there is no store, or `level` needs block bodies that were pruned.
     """
@@ -113,6 +115,7 @@ def verify_reader(reader: Reader, report: VerifyReport, progress: Progress, *, n
     `reader` is an open read transaction on the store. The structure of the LMDB file is not checked, so any
     store implementation works. Raises the same errors as `verify_store`.
     """
+    check_known_versions(reader, name)
     job = _check_tip(name, reader, report, progress)
     for level, check in _CHECKS:
         if report.level >= level:

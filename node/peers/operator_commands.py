@@ -86,6 +86,15 @@ class PeerAdmin:
             for entry in sorted(self._admission.book.manual(), key=lambda entry: entry.endpoint)
         ]
 
+    def named_links(self) -> list[PeerLink]:
+        """Return the connections with the peers that the operator added manually, whichever end has opened them."""
+        book, endpoints_of = self._admission.book, self._admission.endpoints_of
+        return [
+            link
+            for link in self._links.values()
+            if any(map(book.is_manual, {link.endpoint, *endpoints_of([link.node_key])}))
+        ]
+
     async def add(self, host: str, port: int) -> bool:
         """Add a manual peer that the node stays connected to, also after a restart. Return whether it is new.
 

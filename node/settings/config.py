@@ -190,6 +190,11 @@ class NodeConfig:
         kind=FLAG,
         about="whether the miner keeps to the block interval, so that the difficulty stays low; test networks and a fixed difficulty are never paced",
     )
+    mining_catch_up: bool = _setting(
+        default=True,
+        kind=FLAG,
+        about="whether a miner with `peers` waits until it has caught up with one of them, after a restore or the loss of its store",
+    )
     minimum_chainwork: int = _setting(
         0, CHAINWORK, "the node does not store a chain of headers with less total work than this"
     )

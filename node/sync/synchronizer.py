@@ -160,6 +160,11 @@ class Synchronizer:
         state = self._peers.get(peer)
         return 0 if state is None or state.best is None else state.best.height
 
+    def has_status(self, peer: PeerId) -> bool:
+        """Return whether a peer has reported the tip of its chain."""
+        state = self._peers.get(peer)
+        return state is not None and bool(state.tip_hash)
+
     def pruned_below(self, peer: PeerId) -> int:
         """Return the height below which a peer says that it has pruned block bodies."""
         state = self._peers.get(peer)

@@ -93,6 +93,8 @@ class RuntimeStatus:
     """Whether this node is mining and no key other than its own is allowed to produce the next block."""
     may_mine: bool = True
     """False if the miner found that its key may not sign the next block."""
+    mining_waits: bool = False
+    """Whether the miner waits for the node to catch up with a peer, after a restore or the loss of its store."""
     hash_rate: float
     """Mining speed in hashes per second, or 0 when not mining."""
     mining_failure: str | None = None

@@ -8,6 +8,7 @@ from dataclasses import asdict
 from ....consensus.params import Genesis
 from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
 from ...clock_health import ClockTrouble
+from ...mining.catch_up import OVERRIDE, WAITING
 from ...settings.genesis_file import GenesisDocument
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_file_storage import ImageFileStore
@@ -60,6 +61,7 @@ def live_status(node: NodePort) -> JsonObject:
         "mining": status.mining,
         "sole_producer": status.sole_producer,
         "hash_rate": status.hash_rate,
+        "mining_waits": {"reason": WAITING, "cure": OVERRIDE} if status.mining_waits else None,
         "mining_failure": status.mining_failure,
         "uptime_seconds": round(status.uptime_seconds, 3),
         "height": tree.tip.height,

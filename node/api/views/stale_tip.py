@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from ....consensus.proof_of_work import block_work
+from ...mining.catch_up import OVERRIDE
 from ..base.node_interface import NodePort, RuntimeStatus
 from .blocks import JsonObject
 
@@ -43,6 +44,8 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
 
 def _mining_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str]:
     """Return the likely reason why no producer finds a block, with the remedy."""
+    if status.mining_waits:
+        return "this node's miner waits for a peer", OVERRIDE
     if status.mining and not status.may_mine:
         return (
             "this node's key may not sign the next block",

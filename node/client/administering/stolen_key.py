@@ -15,7 +15,7 @@ from ....consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
 from ....consensus.reinstatement import Target
 from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.errors import NotFoundError, RefusedError, UsageError
-from ..base.responses import Fields, RoleHolding
+from ..base.responses import Fields, NoProgressError, RoleHolding
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
@@ -183,9 +183,10 @@ def roles_since(roles: list[RoleHolding], since: int) -> list[RoleHolding]:
 
 async def _signed(client: NodeApi, key: bytes, since: int) -> tuple[list[SuspectStatement], bytes | None]:
     """Return what a key has signed from the height `since` on, and the new key of its rotation in the mempool."""
-    query = {"since": str(since)}
+    position = since, 0
     found: list[SuspectStatement] = []
     while True:
+        query = {"since": str(position[0]), "index": str(position[1])}
         try:
             page = Fields.of("statements", await client.get(f"/v1/accounts/{key.hex()}/statements", query))
         except NotFoundError as error:
@@ -196,4 +197,8 @@ async def _signed(client: NodeApi, key: bytes, since: int) -> tuple[list[Suspect
         if page.is_null("next"):
             return found, page.optional_hash("pending_rotation")
         following = Fields.of("next", page.content["next"])
-        query = {name: str(following.number(name)) for name in ("since", "index")}
+        before, position = position, (following.number("since"), following.number("index"))
+        if position <= before or position[0] > (await client.status()).height:
+            raise NoProgressError(
+                client.api, "a key's statements", expected="a later position in the chain", got=str(position)
+            )

@@ -13,6 +13,7 @@ from ....media.files.atomic_write import write_file
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
 from ...settings.run_as_data_dir_owner import access_to
+from ...store.catch_up_marker import mark_behind
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
@@ -48,7 +49,8 @@ def restore(
         has_genesis = source.genesis_file.exists() and source.genesis_file not in skip
         genesis = source.genesis_file.read_bytes() if has_genesis else None
     layout.create()
-    if genesis is not None and layout.genesis_file.exists():
+    # Equal files need not be understood, so the backup of a newer release can be restored too.
+    if genesis is not None and layout.genesis_file.exists() and layout.genesis_file.read_bytes() != genesis:
         with reading():
             theirs = read_genesis(source.genesis_file).network_id.hex()
         ours = read_genesis(layout.genesis_file).network_id.hex()
@@ -68,6 +70,7 @@ def restore(
             write_file(layout.genesis_file, genesis)
         with (work / DATA_NAME).open("wb") as copy:
             shutil.copyfileobj(data, copy)
+        mark_behind(layout.store)
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")

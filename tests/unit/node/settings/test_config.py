@@ -67,6 +67,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_backend = "cuda"
         mining_workers = 3
         mining_pacing = false
+        mining_catch_up = false
         network_id = "abababababababababababababababababababababababababababababababab"
         api_token_file = "token"
         api_read_token = true
@@ -114,6 +115,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_backend="cuda",
         mining_workers=3,
         mining_pacing=False,
+        mining_catch_up=False,
         network_id="ab" * 32,
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,

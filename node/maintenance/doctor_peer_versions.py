@@ -1,0 +1,51 @@
+"""Finds the connected peers whose release would stop at a protocol upgrade, for `facechain doctor`.
+
+Peers do not state which protocol versions they support, so that is inferred from the version of their build.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from ...media.files.image_finder import join_names
+from ..settings.network_presets import RECOMMENDED_VERSION
+from .doctor_checks import DoctorFinding, warning
+
+FIRST_BUILDS: Final = {2: ((0, 2, 0), "20261219184059"), 3: ((0, 6, 0), "20261229055650")}
+"""For each protocol version, the first release that supports it, and the time of the first commit that does.
+
+Releases 0.2.0 to 0.6.0 report the time of their commit, and an earlier release's number.
+"""
+
+_BUILD: Final = re.compile(r"facechain/([0-9]{1,6})\.([0-9]{1,6})\.([0-9]{1,6})(?:\.post([0-9]{14})\+.*)?")
+
+
+def examine_peer_versions(
+    status: Mapping[str, Any], peers: Sequence[Mapping[str, Any]]
+) -> Iterator[DoctorFinding]:
+    """Warn of peers that lack the scheduled protocol version, or else the recommended one if that is still to come.
+
+    The arguments are the answer of `GET /v1/status`, and the list `peers` of `GET /v1/peers`.
+    """
+    upgrade = status.get("upgrade")
+    version = RECOMMENDED_VERSION if upgrade is None else upgrade["version"]
+    if version <= status.get("block_version", 1):
+        return
+    if old := [peer["address"] for peer in peers if _lacks(peer["user_agent"], version)]:
+        when = "before you schedule it" if upgrade is None else f"before block {upgrade['activation_height']}"
+        yield warning(
+            "old peers",
+            f"too old for protocol version {version}, and would stop at the switch: {join_names(old)}",
+            f"ask their operators to install a newer release {when}; `facechain peers list` shows their versions",
+        )
+
+
+def _lacks(user_agent: str, version: int) -> bool:
+    """Return whether a peer's build is known to lack a protocol version."""
+    build = _BUILD.fullmatch(user_agent)
+    if build is None:
+        return False
+    release, commit_time = FIRST_BUILDS[min(version, max(FIRST_BUILDS))]
+    return build[4] < commit_time if build[4] else tuple(map(int, build.groups()[:3])) < release
