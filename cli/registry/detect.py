@@ -74,6 +74,8 @@ def detect(
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
     from ...media.files.image_finder import is_folder_or_archive
+    from ...media.system.install_hints import install_hint
+    from ...media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
     from ..output_formatting.bulk_audit_lines import RegenerationCounts
     from ..output_formatting.detection import (
         detection_json,
@@ -84,7 +86,7 @@ def detect(
     )
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
-    results, counts = [], RegenerationCounts()
+    results, counts, lacks_extra = [], RegenerationCounts(), False
     with (
         node_client(api, data_dir, trust_network) as node,
         bars(quiet=is_one or sys.stdout.isatty()) as progress,
@@ -102,8 +104,11 @@ def detect(
             progress("detect", len(results), None)
             if item.found is not None and item.found.lookup is not None:
                 counts.add(item.reproduction, item.found.lookup.provenance)
+            lacks_extra |= item.found is not None and SIGNATURE_NOT_CHECKED in item.found.not_checked
             if not is_one:
                 show(detection_row(item, as_json=as_json))
+    if lacks_extra:
+        notes_at_end()(f"to check the signatures of Content Credentials, {install_hint('c2pa')}")
     if is_one:
         emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
         return results[0].exit_code

@@ -89,6 +89,12 @@ OTHERWISE means that the file states an origin other than AI. CANNOT_TELL means 
 inconclusive.
 """
 
+SIGNATURE_NOT_CHECKED = (
+    "The manifest's signature was not checked, so the image may have been changed since it was signed. "
+    "That check needs the extra 'c2pa'."
+)
+"""It names no command, because a node's answer must not show a local path."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoLookup:
@@ -227,7 +233,7 @@ def _omitted_in_file(file: FileFacts) -> Iterator[str]:
     elif manifest.presence is Presence.DAMAGED:
         yield sentence(f"The file's manifest could not be read: {manifest.reason or 'it is damaged'}")
     elif manifest.presence is Presence.PRESENT and not manifest.is_checked:
-        yield "The manifest's signature was not checked, so the image may have been changed since it was signed."
+        yield SIGNATURE_NOT_CHECKED
 
 
 def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:

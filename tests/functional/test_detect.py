@@ -85,3 +85,12 @@ def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capt
     (tmp_path / "empty").mkdir()
     assert run(["detect", str(tmp_path / "empty"), "--api", silent]) == 3
     assert "contains no image" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name, notes", [("a-marked.png", 1), ("", 1), ("d-stranger.png", 0)])
+def test_extra_that_would_check_a_signature_is_named(found, capsys, monkeypatch, name, notes):
+    monkeypatch.setitem(sys.modules, "c2pa", None)
+    run(["detect", str(found / name), "--json"])
+    out, err = capsys.readouterr()
+    assert (err.count("install the extra 'c2pa'"), out.count("needs the extra 'c2pa'")) == (notes, notes)
+    assert "pip install" not in out

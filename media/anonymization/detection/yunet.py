@@ -11,8 +11,10 @@ from typing import Final
 
 import cv2
 import numpy as np
+import platformdirs
 
 from ...errors import ConfigError, MissingPackageError
+from ...files.atomic_write import write_file
 from ...files.hub_download import download_once
 from ...system.install_hints import install_hint
 from ..alignment import Array
@@ -30,7 +32,7 @@ OVERLAP_MAX: Final = 0.3
 """Of two detected boxes whose intersection over union is higher than this, only the more confident one is kept."""
 STRIDES: Final = (8, 16, 32)
 """YuNet predicts a face for each cell of three grids. These are the widths of their cells in pixels."""
-_BY_HAND: Final = f"download https://huggingface.co/{REPOSITORY}/resolve/main/{FILE} on any computer, and name it with --detector"
+_BY_HAND: Final = f"download https://huggingface.co/{REPOSITORY}/resolve/main/{FILE} on any computer, and name it once with --detector"
 
 
 def open_detector(
@@ -42,7 +44,8 @@ def open_detector(
     """Load the face detector YuNet.
 
     Args:
-        path: YuNet's file. By default the cached copy is used, or the file is downloaded from huggingface.co.
+        path: YuNet's file, which is then copied into the user's cache. By default a cached copy is used, or the
+            file is downloaded from huggingface.co.
         sensitivity: `"high"` misses fewer faces, but is slower and covers more things that are no faces.
         also_detector: the ONNX file of CenterFace, a second detector whose faces are added.
 
@@ -53,12 +56,27 @@ def open_detector(
     second = None if also_detector is None else CenterFace(Path(also_detector))
     name = "YuNet 2023mar" + (" and CenterFace" if second else "")
     return FaceSearch(
-        _YuNet(_read_checked(_cached_or_downloaded() if path is None else Path(path))),
+        _YuNet(_weights(path)),
         name=name + (", high sensitivity" if sensitivity == Sensitivity.HIGH else ""),
         checks_results=True,
         sensitivity=sensitivity,
         second_network=second,
     )
+
+
+def _weights(named: Path | str | None) -> bytes:
+    """Return YuNet's checked file. One that the user names is kept, so that later runs need no option or network."""
+    copy, kept = platformdirs.user_cache_path("facechain", appauthor=False) / FILE, None
+    with suppress(ConfigError, OSError):
+        kept = _read_checked(copy)
+    if named is None:
+        return kept or _read_checked(_cached_or_downloaded())
+    weights = _read_checked(Path(named))
+    if kept is None:
+        with suppress(OSError):  # without a writable cache, the user names the file again
+            copy.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            write_file(copy, weights)
+    return weights
 
 
 def _read_checked(file: Path) -> bytes:
@@ -144,5 +162,5 @@ def _cached_or_downloaded() -> Path:
     try:
         return download_once(REPOSITORY, FILE, force_download=bool(cached))
     except Exception as error:  # those of its HTTP library pass through, and that changes between releases
-        reason = str(error).strip().partition("\n")[0]
+        reason = str(error).strip().partition("\n")[0].removesuffix(": None.")
         raise ConfigError(f"cannot download the face detector ({reason})", hint=_BY_HAND) from error

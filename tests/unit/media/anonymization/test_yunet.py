@@ -23,6 +23,11 @@ from facechain.media.errors import ConfigError, MissingPackageError
 from support.photographs import YUNET, file_of, needs_yunet, scene
 
 
+@pytest.fixture(autouse=True)
+def _own_cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+
 class Hub(BaseHTTPRequestHandler):
     """Serves the server's `content` as huggingface.co serves a file. Without content, it refuses, as a proxy may."""
 
@@ -66,7 +71,7 @@ def anonymize_with_hub(content, folder, out="out"):
 
 @pytest.mark.parametrize(
     "content, message",
-    [(b"other", "is not the face detector"), (b"", "cannot download the face detector (403 Forbidden")],
+    [(b"other", "is not the face detector"), (b"", "cannot download the face detector (403 Forbidden)")],
 )
 def test_nothing_is_written_without_the_right_download(tmp_path, content, message):
     done = anonymize_with_hub(content, tmp_path)
@@ -103,6 +108,24 @@ def test_the_downloaded_detector_is_used(tmp_path):
     assert (done.returncode, done.stdout) == (0, f"{tmp_path}/out/view.png: no face found\n")
     again = anonymize_with_hub(b"", tmp_path, "again")
     assert (again.returncode, again.requests) == (0, [])
+
+
+def test_a_named_file_is_remembered_until_its_copy_is_damaged(tmp_path, monkeypatch):
+    monkeypatch.setattr(yunet, "SHA256", hashlib.sha256(b"weights").hexdigest())
+    monkeypatch.setattr(yunet, "_YuNet", lambda weights: weights)
+    monkeypatch.setitem(sys.modules, "huggingface_hub", None)
+    named, copy = tmp_path / "by-hand.onnx", tmp_path / "cache/facechain" / FILE
+    for _ in range(2):
+        named.write_bytes(b"weights")
+        open_detector(named)
+        named.unlink()
+        assert open_detector().network == b"weights"
+        copy.write_bytes(b"damaged")
+        with pytest.raises(MissingPackageError):
+            open_detector()
+    named.write_bytes(b"weights")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(named / "not a folder"))
+    assert open_detector(named).network == b"weights"
 
 
 def test_a_cached_file_is_used_without_a_request_unless_it_is_damaged(tmp_path, monkeypatch):
