@@ -48,6 +48,21 @@ TRIAL_IMAGES: Final = 8
 """How many portraits from a GPU are compared with the CPU's before that GPU is used."""
 EXPORT_HINT: Final = "a generator takes float32 latents of shape (N, D), and returns RGB images of shape (N, 3, H, W) in [-1, 1]"
 
+_CUDA_12_HINT: Final = (
+    'uninstall onnxruntime-gpu, and install "onnxruntime-gpu[cuda,cudnn]<1.27" "nvidia-cudnn-cu12<9.11"'
+)
+_CUDA_TOO_NEW: Final = {
+    "CUDA driver version is insufficient": (
+        "NVIDIA's driver is too old for this build's CUDA",
+        "update the driver (CUDA 13 needs 580 or later, and CUDA 12 needs 525)",
+    ),
+    "no kernel image is available": (
+        "this build's CUDA does not support the card",
+        "install a build that does (CUDA 13 needs Turing or later)",
+    ),
+}
+"""What CUDA says about a driver or a card that is older than it supports, with a plain reason and a cure."""
+
 Floats = NDArray[np.float32]
 
 _log = logging.getLogger(__name__)
@@ -280,6 +295,10 @@ def _gpu_refusal(error: Exception) -> ConfigError:
     """Return an error that says in one line why the GPU failed, and what would help."""
     reason = " ".join((error.message if isinstance(error, ProducerError) else str(error)).split())
     remedy = error.hint if isinstance(error, CudaUnavailableError | ConfigError) else None
+    for sign, (plain_reason, cure) in _CUDA_TOO_NEW.items():
+        if sign in reason:
+            reason, remedy = plain_reason, f"{cure}; for CUDA 12, {_CUDA_12_HINT}"
+            break
     return ConfigError(
         f"ONNX Runtime cannot use a GPU: {reason:.300}",
         hint=f"use --device cpu, or {remedy}" if remedy else "use --device cpu",
