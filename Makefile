@@ -21,7 +21,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -141,6 +141,9 @@ check-service: $(VENV)/.dev ## kill the workers of a generator service and their
 
 check-producer: $(VENV)/.dev ## kill a producer that keeps running, and its node, KILLS times: each batch is whole and registered once
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_producer.py --kills $(KILLS) --seed $(SEED)
+
+check-ray: $(VENV)/.dev ## stop and continue a producer on two real Ray nodes (needs root)
+	@PYTHONPATH=tests $(BIN)/python tests/fault/check_ray.py
 
 check-io: $(VENV)/.dev ## let system calls on a store fail and flip its bits (needs strace)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_io.py --per-call $(FAULTS) --seed $(SEED)

@@ -211,7 +211,5 @@ def _render(engine: UUID, work: BatchDescription | RayWork, block: int) -> Candi
 def _encode_part(work: BatchDescription | RayWork, indices: Sequence[int], images: Pixels) -> EncodedImages:
     encoded = encode_images([int(index) for index in indices], images)
     if work.store_url is not None:
-        store = ImageStore(work.store_url)
-        for data in encoded.files:
-            store.put(data)
+        ImageStore(work.store_url).put_all(encoded.files)
     return encoded

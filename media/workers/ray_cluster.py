@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import logging
 import os
+import signal
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import Any, Final
@@ -30,6 +32,8 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         ConfigError: no cluster answers.
     """
     os.environ.setdefault("RAY_USAGE_STATS_ENABLED", "0")
+    # Ray's native handler would answer SIGTERM with a stack dump.
+    os.environ.setdefault("RAY_DISABLE_FAILURE_SIGNAL_HANDLER", "1")
     try:
         import ray
     except ImportError as error:
@@ -44,22 +48,69 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
     else:
         _log.warning("joining the Ray cluster at %s%s", address, origin)
     try:
-        ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
+        with _own_sigterm_handler():
+            ray.init(**cluster, log_to_driver=False, logging_level=logging.ERROR)
     except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         reason = str(error).partition("\n")[0] or type(error).__name__
+        if type(error).__name__ == "AuthenticationError":  # older releases of Ray lack the class
+            raise ConfigError(f"Ray's authentication failed for {address}{origin}", hint=reason) from error
         if address == _OWN_CLUSTER:
             raise ConfigError(f"no Ray cluster answers (started here: {reason})") from error
         raise ConfigError(
             f"no Ray cluster answers ({address}{origin}: {reason})",
             hint=f"check the address, or start a cluster on this machine with --ray-address {_OWN_CLUSTER}",
         ) from error
-    with redirect_stdout(sys.stderr):
+    with redirect_stdout(sys.stderr), _unwinding_on_sigterm():
         try:
             if address == "auto":
                 _log.warning("the Ray cluster is at %s", ray.get_runtime_context().gcs_address)
             yield
         finally:
-            ray.shutdown()
+            with _own_sigterm_handler():
+                ray.shutdown()
+
+
+@contextmanager
+def _own_sigterm_handler() -> Iterator[None]:
+    """Put back the program's handler of SIGTERM, which Ray replaces when it connects or disconnects."""
+    before = signal.getsignal(signal.SIGTERM)
+    if before is None or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    try:
+        yield
+    except SystemExit:  # the signal came while Ray's handler was in place, so pass it on
+        signal.signal(signal.SIGTERM, before)
+        signal.raise_signal(signal.SIGTERM)
+        raise
+    finally:
+        signal.signal(signal.SIGTERM, before)
+
+
+@contextmanager
+def _unwinding_on_sigterm() -> Iterator[None]:
+    """Let a SIGTERM that would end the process at once leave the block first, so that an own cluster is shut down."""
+    if (
+        signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL
+        or threading.current_thread() is not threading.main_thread()
+    ):
+        yield
+        return
+    has_arrived = False
+
+    def interrupt(*_: object) -> None:
+        nonlocal has_arrived
+        has_arrived = True
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        raise KeyboardInterrupt  # Ray passes this on from its native waits, as it does for Ctrl-C
+
+    signal.signal(signal.SIGTERM, interrupt)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        if has_arrived:
+            signal.raise_signal(signal.SIGTERM)
 
 
 def joins_cluster(address: str | None) -> bool:

@@ -148,3 +148,13 @@ def test_the_number_of_tasks_follows_the_cluster(cluster, options, tasks, monkey
 def test_a_cluster_that_gets_no_gpu_is_refused(capsys):
     assert run([*BATCH, "--generator", "g.onnx", *RAY, "--device", "cuda", "--out", "ray"]) == 3
     assert "error: the Ray cluster has no GPU" in capsys.readouterr().err
+
+
+def test_a_ray_worker_hands_its_images_to_the_store_together(monkeypatch):
+    calls = []
+    monkeypatch.setattr(
+        "facechain.gan.batch.imagestore.ImageStore.put_all", lambda _, files: calls.append(len(files))
+    )
+    options = ("--count", "4", "--workers", "1", "--out", "ray")
+    assert run([*BATCH, "--generator", "g.onnx", *RAY, *options]) == 0
+    assert calls == [4]
