@@ -7,14 +7,15 @@ hierarchy.
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import stat
 import zipfile
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import IO, BinaryIO, Final, Protocol
+from typing import IO, Any, BinaryIO, Final, Protocol
 
 from ..errors import FileRejected
 from ..formats.identification import MAX_FILE_BYTES
@@ -35,7 +36,8 @@ METHODS: Final = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})
 """The accepted zip compression methods. LZMA would allocate any dictionary size that a member claims, up to 4 GiB."""
 
 _ENCRYPTED: Final = 0x1
-_LEADS_OUT: Final = re.compile(r"^/|^[A-Za-z]:/|(^|/)\.\.(/|$)")
+LEADS_OUT: Final = re.compile(r"^/|^[A-Za-z]:/|(^|/)\.\.(/|$)")
+"""Finds what makes a path absolute, or lets it leave its folder."""
 
 
 class Source(Protocol):
@@ -62,6 +64,51 @@ class Source(Protocol):
         """Return a file's full path for messages, including the folder or archive."""
 
 
+class StreamSource(Source, Protocol):
+    """A `Source` whose files can also be read in pieces."""
+
+    def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        """Open a file as a seekable stream. Raise FileRejected if it is missing or damaged."""
+
+
+class FileView(io.RawIOBase):
+    """A seekable, file-like object of `size_bytes` bytes, which it gets from `read_at(position, size)`."""
+
+    def __init__(self, read_at: Callable[[int, int], bytes], size_bytes: int) -> None:
+        self._read_at = read_at
+        self._position = 0
+        self._size_bytes = size_bytes
+
+    def read(self, size: int = -1) -> bytes:
+        left = self._size_bytes - self._position
+        if left <= 0:
+            return b""
+        data = self._read_at(self._position, left if size < 0 else min(size, left))
+        self._position += len(data)
+        return data
+
+    def readinto(self, buffer: Any) -> int:
+        data = self.read(len(buffer))
+        buffer[: len(data)] = data
+        return len(data)
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        position = offset + (0, self._position, self._size_bytes)[whence]
+        if position < 0:
+            raise OSError("a position before the start of the archive")
+        self._position = position
+        return position
+
+    def tell(self) -> int:
+        return self._position
+
+    def seekable(self) -> bool:
+        return True
+
+    def readable(self) -> bool:
+        return True
+
+
 class FolderSource:
     """A `Source` for the files in a folder and its subfolders."""
 
@@ -71,9 +118,12 @@ class FolderSource:
         *,
         skip: Path | None = None,
         follow_links: bool = False,
+        with_hidden: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
         """List the files below `root`, except those in the subfolder `skip`.
+
+        `with_hidden` lists hidden and system files too. `litter` then has only such folders as cannot be read.
 
         Symbolic links to files are followed only if `follow_links` is true. Links to folders are never
         followed.
@@ -84,6 +134,7 @@ class FolderSource:
         """
         self._root = root
         self._follow_links = follow_links
+        self._with_hidden = with_hidden
         self._error = error
         self._prefix = str(root / "_")[:-1]
         self._skipped = None if skip is None else _name_inside(root, skip)
@@ -101,7 +152,7 @@ class FolderSource:
             parent = folders.pop()
             for entry in self._entries(self._root / parent):
                 name = parent + entry.name
-                if is_system_file(entry.name):
+                if self._leaves_out(entry, name):
                     self._litter.add(name)
                 elif name == self._skipped:
                     continue
@@ -118,6 +169,12 @@ class FolderSource:
                     count += 1
                     check_count(self._root, count, self._error)
                     yield name
+
+    def _leaves_out(self, entry: os.DirEntry[str], name: str) -> bool:
+        if not self._with_hidden:
+            return is_system_file(entry.name)
+        is_closed = entry.is_dir(follow_symlinks=False) and not os.access(entry, os.R_OK | os.X_OK)
+        return is_closed and is_system_file(name)
 
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
@@ -181,6 +238,7 @@ class ZipSource:
         *,
         size_bytes: int | None = None,
         lenient: bool = False,
+        with_hidden: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
         """List the files in a zip archive. Raise `error` if any of those files is unsafe or cannot be read.
@@ -190,6 +248,8 @@ class ZipSource:
         With `lenient`, every file that `zipfile` can read is accepted, whatever its name, type or
         compression. Two files may then have the same name. The later one is listed with a number and a NUL
         character before its name, which `path_of` removes.
+
+        `with_hidden` lists hidden and system files too.
         """
         self._lenient = lenient
         self.litter_count = 0
@@ -205,7 +265,7 @@ class ZipSource:
                 raise self._error(
                     f"{path} has a member without a name", advice="pack the archive again"
                 ).with_values(expected="members with names", got="one without")
-            if is_system_file(name.rstrip("/")):
+            if not with_hidden and is_system_file(name.rstrip("/")):
                 litter.add(system_prefix_of(name.rstrip("/")))
                 self.litter_count += not name.endswith("/")
                 continue
@@ -220,7 +280,7 @@ class ZipSource:
 
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None
-        if _LEADS_OUT.search(name):
+        if LEADS_OUT.search(name):
             problem = "has a path that leads out of the archive"
         elif name in self._members:
             problem = "has a duplicate name"
@@ -239,7 +299,7 @@ class ZipSource:
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         size = self.size_of(name)
-        _check_size(size, max_bytes, self.describe(name), self._error)
+        check_size(size, max_bytes, self.describe(name), self._error)
         with self.open(name) as file:
             return file.read(size + 1)
 
@@ -302,11 +362,11 @@ class SubSource:
 def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileRejected] = FileRejected) -> bytes:
     """Read a file from disk. Raise `error` if it is unreadable or longer than `max_bytes`."""
     try:
-        _check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path doubles the time
+        check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path doubles the time
         data = read_file(path, max_bytes)
     except OSError as cause:
         raise unreadable(path, cause, error) from cause
-    _check_size(len(data), max_bytes, path, error)  # the file may be a pipe, or may have grown
+    check_size(len(data), max_bytes, path, error)  # the file may be a pipe, or may have grown
     return data
 
 
@@ -336,7 +396,8 @@ def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
     ).with_values(expected="a plain file", got="a link")
 
 
-def _check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
+def check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
+    """Raise `error` if the file `what` is larger than `max_bytes`."""
     if size_bytes > max_bytes:
         raise error(f"{what} is larger than the limit of {max_bytes:,} bytes").with_values(
             expected=f"at most {max_bytes} bytes", got="more"

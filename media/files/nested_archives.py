@@ -1,20 +1,36 @@
-"""Opens a folder or zip archive as a `Source`, presenting any zip archives inside it as subfolders."""
+"""Opens a folder or zip archive as a `Source`, presenting any zip archives inside it as subfolders.
+
+`open_everything` does the same for an audit, which must also see tar archives and hidden files.
+"""
 
 from __future__ import annotations
 
+import gzip
 import os
 import threading
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
-from typing import IO, Final, cast
+from typing import IO, Final, TypeAlias, cast
+from zipfile import ZipFile
 
 from ..errors import FileRejected
 from ..formats.identification import MAX_FILE_BYTES, format_of
-from .file_sources import FILES_MAX, FolderSource, Source, ZipSource, check_count, unreadable
+from .file_sources import (
+    FILES_MAX,
+    FileView,
+    FolderSource,
+    Source,
+    StreamSource,
+    ZipSource,
+    check_count,
+    unreadable,
+)
+from .tar_archive import BLOCK_BYTES, GZIP_START, TAR_SUFFIXES, TarSource, is_tar
 from .zip_archive import (
     MAX_NESTED_BYTES,
     MAX_NESTING,
@@ -31,6 +47,8 @@ Location = tuple[tuple[FolderSource | ZipSource, str], ...]
 Each step is a pair (folder or archive, name of an entry in it). The outermost step comes first, and the last
 step names the file itself.
 """
+
+_Listed: TypeAlias = FolderSource | ZipSource | TarSource
 
 OPEN_ARCHIVES_MAX: Final = 32
 """The most zip files that a process keeps open, given the system's limit. Further ones are reopened for each read."""
@@ -68,6 +86,46 @@ def open_container(
         )
 
 
+@contextmanager
+def open_everything(
+    path: Path, budget: NestingBudget, *, error: type[FileRejected]
+) -> Iterator[StreamSource]:
+    """Open a folder, zip archive or tar archive with all that it holds: hidden files, and archives of both kinds.
+
+    Links to files are followed, and damaged inner archives are kept, as `open_container` describes. The archives
+    count against `budget`.
+    """
+    with ExitStack() as stack:
+        opener = _ArchiveOpener(
+            root=path, stack=stack, keep_broken=True, everything=True, budget=budget, error=error
+        )
+        root: _Listed
+        if path.is_dir():
+            root = FolderSource(path, follow_links=True, with_hidden=True, error=error)
+        else:
+            root = opener.open_root_tar() if is_tar_file(path) else opener.open_root()
+        yield opener.expand(root)
+
+
+def is_tar_file(path: Path) -> bool:
+    """Return whether a file is a tar archive, which may be compressed with gzip."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                is_image = format_of(file.read(BLOCK_BYTES)) is not None
+                file.seek(0)
+                return not is_image and _starts_as_tar(file)
+    return False
+
+
+def _starts_as_tar(file: IO[bytes]) -> bool:
+    head = file.read(_PIECE_BYTES)
+    if head.startswith(GZIP_START):
+        with suppress(zlib.error):
+            head = zlib.decompressobj(16 + zlib.MAX_WBITS).decompress(head, BLOCK_BYTES)
+    return is_tar(head)
+
+
 def walk_container(
     path: Path, *, on_open: Callable[[FolderSource | ZipSource], object], error: type[FileRejected]
 ) -> Iterator[Location]:
@@ -99,6 +157,8 @@ class _ArchiveOpener:
     keep_broken: bool = False
     keep_bombs: bool = False
     lenient: bool = False
+    everything: bool = False
+    """Whether hidden files are listed, and tar archives are opened."""
     budget: NestingBudget = field(default_factory=NestingBudget)
 
     def __post_init__(self) -> None:
@@ -116,12 +176,21 @@ class _ArchiveOpener:
         except ArchiveUnreadable as cause:
             raise self._refusal(str(self.root), cause) from cause
 
-    def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
+    def open_root_tar(self) -> TarSource:
+        """Open the outermost archive, which is a tar archive."""
+        try:
+            return self._open_tar(self.root, self._keep_open(self.root, self.root.open("rb")))
+        except OSError as cause:
+            raise unreadable(str(self.root), cause, self.error) from cause
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(self.root), cause) from cause
+
+    def expand(self, source: _Listed, depth: int = 0) -> StreamSource:
         """Return a view of the folder or archive `source` in which the zip files inside it appear as subfolders.
 
         If it contains no zip files, return `source` itself.
         """
-        opened: dict[str, Source | FileRejected] = {}
+        opened: dict[str, StreamSource | FileRejected] = {}
         for name in self._archives_in(source, depth):
             try:
                 opened[name] = self._expand_member(source, name, depth)
@@ -155,27 +224,32 @@ class _ArchiveOpener:
                 opener = replace(self, stack=stack)
                 yield from opener.walk(opener.open_member(source, name), location, on_open)
 
-    def _archives_in(self, source: FolderSource | ZipSource, depth: int) -> list[str]:
-        """Return the names of the zip files in a folder or archive, after checking the nesting and size limits."""
+    def _archives_in(self, source: _Listed, depth: int) -> list[str]:
+        """Return the names of the archives in a folder or archive, after checking the nesting and size limits."""
         names = [
-            name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
+            name
+            for name in source.names
+            if (is_archive_name(name) and not _is_really_an_image(source, name))
+            or (self.everything and _is_tar_member(source, name))
         ]
         if names and depth == MAX_NESTING:
             raise self.error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
             ).with_values(expected=f"at most {MAX_NESTING} archives in each other", got="more")
-        if isinstance(source, ZipSource):
+        if not isinstance(source, FolderSource):
             try:
                 self.budget.reserve(map(source.size_of, names))
             except ArchiveUnreadable as cause:
                 raise self._refusal(str(self.root), cause) from cause
         return names
 
-    def _expand_member(
-        self, source: FolderSource | ZipSource, name: str, depth: int
-    ) -> Source | FileRejected:
+    def _expand_member(self, source: _Listed, name: str, depth: int) -> StreamSource | FileRejected:
         try:
-            inner = self.open_member(source, name)
+            inner = (
+                self.open_member(source, name)
+                if is_archive_name(name)
+                else self._open_tar_member(source, name)
+            )
         except FileRejected as refusal:
             is_bomb = (
                 isinstance(refusal.__cause__, ArchiveUnreadable) and refusal.__cause__.code == "archive-bomb"
@@ -185,18 +259,58 @@ class _ArchiveOpener:
             return refusal
         return self.expand(inner, depth + 1)
 
-    def open_member(self, source: FolderSource | ZipSource, name: str) -> ZipSource:
+    def open_member(self, source: _Listed, name: str) -> ZipSource:
         """Open the file `name` inside the folder or archive `source` as a zip archive."""
         what = Path(source.describe(name))
         try:
-            if isinstance(source, ZipSource):
-                return self._open_inner(what, source, name)
-            return self._open_outer(what, source.open(name))
+            if isinstance(source, FolderSource):
+                return self._open_outer(what, source.open(name))
+            copy = self._copy_member(what, source, name)
+            return self._list_zip(what, copy, self.budget.open_inner(copy, max_members=FILES_MAX))
         except ArchiveUnreadable as cause:
             raise self._refusal(str(what), cause) from cause
 
+    def _open_tar_member(self, source: _Listed, name: str) -> TarSource:
+        what = Path(source.describe(name))
+        try:
+            if isinstance(source, FolderSource):
+                return self._open_tar(what, self._keep_open(what, source.open(name)))
+            found = self._open_tar(what, self._copy_member(what, source, name))
+            self.budget.add_contents(files=len(found.names), size_bytes=0)
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(what), cause) from cause
+        return found
+
     def _open_outer(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> ZipSource:
-        """Open a zip archive that is a file on disk. `what` is its path, and `opening` opens that file.
+        """Open a zip archive that is a file on disk. `what` is its path, and `opening` opens that file."""
+        file = self._keep_open(what, opening)
+        return self._list_zip(what, file, open_zip(file, max_members=FILES_MAX))
+
+    def _list_zip(self, what: Path, file: IO[bytes], archive: ZipFile) -> ZipSource:
+        return ZipSource(
+            what,
+            self.stack.enter_context(archive),
+            size_bytes=file.seek(0, os.SEEK_END),
+            lenient=self.lenient,
+            with_hidden=self.everything,
+            error=self.error,
+        )
+
+    def _open_tar(self, what: Path, file: IO[bytes]) -> TarSource:
+        file.seek(0)
+        if file.read(len(GZIP_START)) == GZIP_START:
+            file.seek(0)
+            try:
+                with gzip.GzipFile(fileobj=file) as unpacking:
+                    file = self._copy(what, cast("IO[bytes]", unpacking), on_piece=self.budget.add_unpacked)
+            except (EOFError, gzip.BadGzipFile, zlib.error) as cause:
+                raise self.error(
+                    f"{what}: the gzip data is damaged ({cause})", advice="copy it again"
+                ) from cause
+        return TarSource(what, file, error=self.error)
+
+    def _keep_open(self, what: Path, opening: AbstractContextManager[IO[bytes]]) -> IO[bytes]:
+        """Open an archive that is a file on disk, for as long as `stack` is open.
 
         If `OPEN_ARCHIVES_MAX` archives are open already, the file is closed again, and reopened for each
         read.
@@ -208,27 +322,34 @@ class _ArchiveOpener:
                 stack.callback(_open_archives.release)
                 self.stack.push(stack.pop_all())
             else:
-                file = cast("IO[bytes]", _FileView(partial(_read_at, what.absolute()), size))
+                file = cast("IO[bytes]", FileView(partial(_read_at, what.absolute()), size))
         self.budget.add_outer(size)
-        archive = self.stack.enter_context(open_zip(file, max_members=FILES_MAX))
-        return ZipSource(what, archive, size_bytes=size, lenient=self.lenient, error=self.error)
+        return file
 
-    def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
-        """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
-        if source.size_of(name) > MAX_NESTED_BYTES:
+    def _copy_member(self, what: Path, source: ZipSource | TarSource, name: str) -> IO[bytes]:
+        """Copy a nested archive out of its parent, since a compressed stream is not seekable."""
+        self._check_nested_size(what, source.size_of(name))
+        with source.open(name) as file:
+            return self._copy(what, file)
+
+    def _copy(
+        self, what: Path, file: IO[bytes], on_piece: Callable[[int], object] = lambda _size: None
+    ) -> IO[bytes]:
+        with self._lock:
+            start = end = self._copies.seek(0, os.SEEK_END)
+        while piece := file.read(_PIECE_BYTES):
+            on_piece(len(piece))
+            self._check_nested_size(what, end - start + len(piece))
+            with self._lock:  # reading `file` may have moved the position, since it may be a copy too
+                self._copies.seek(end)
+                end += self._copies.write(piece)
+        return cast("IO[bytes]", FileView(partial(self._read_copy, start), end - start))
+
+    def _check_nested_size(self, what: Path, size_bytes: int) -> None:
+        if size_bytes > MAX_NESTED_BYTES:
             raise self.error(
                 f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
             ).with_values(expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
-        with self._lock:
-            start = end = self._copies.seek(0, os.SEEK_END)
-        with source.open(name) as file:
-            while piece := file.read(_PIECE_BYTES):
-                with self._lock:  # reading `source` may have moved the position, since it may be a copy too
-                    self._copies.seek(end)
-                    end += self._copies.write(piece)
-        copy = cast("IO[bytes]", _FileView(partial(self._read_copy, start), end - start))
-        archive = self.stack.enter_context(self.budget.open_inner(copy, max_members=FILES_MAX))
-        return ZipSource(what, archive, size_bytes=end - start, lenient=self.lenient, error=self.error)
 
     def _read_copy(self, start: int, position: int, size: int) -> bytes:
         """Read from the unpacked nested archive that begins at `start` in the temporary file. This is thread-safe."""
@@ -250,49 +371,27 @@ def _is_really_an_image(source: Source, name: str) -> bool:
     return False
 
 
+def _is_tar_member(source: StreamSource, name: str) -> bool:
+    """Return whether a file is a tar archive. The suffix is not enough: PyTorch's checkpoints often end in `.tar`."""
+    if name.lower().endswith(TAR_SUFFIXES):
+        with suppress(FileRejected), source.open(name) as file:
+            return _starts_as_tar(file)
+    return False
+
+
 def _read_at(path: Path, position: int, size: int) -> bytes:
     with path.open("rb") as file:
         file.seek(position)
         return file.read(size)
 
 
-class _FileView:
-    """A seekable, file-like object of `size_bytes` bytes, which it gets from `read_at(position, size)`."""
-
-    def __init__(self, read_at: Callable[[int, int], bytes], size_bytes: int) -> None:
-        self._read_at = read_at
-        self._position = 0
-        self._size_bytes = size_bytes
-
-    def read(self, size: int = -1) -> bytes:
-        left = self._size_bytes - self._position
-        if left <= 0:
-            return b""
-        data = self._read_at(self._position, left if size < 0 else min(size, left))
-        self._position += len(data)
-        return data
-
-    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
-        position = offset + (0, self._position, self._size_bytes)[whence]
-        if position < 0:
-            raise OSError("a position before the start of the archive")
-        self._position = position
-        return position
-
-    def tell(self) -> int:
-        return self._position
-
-    def seekable(self) -> bool:
-        return True
-
-
 class NestedSource:
     """A view of a folder or archive in which each zip file inside it appears as a subfolder."""
 
-    def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
+    def __init__(self, outer: StreamSource, found: Mapping[str, StreamSource | FileRejected]) -> None:
         self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}
         archives = {name: each for name, each in found.items() if not isinstance(each, FileRejected)}
-        self._locations: dict[str, tuple[Source, str]] = {}
+        self._locations: dict[str, tuple[StreamSource, str]] = {}
         for name in outer.names:
             inner = archives.get(name)
             if inner is None:
@@ -311,7 +410,11 @@ class NestedSource:
         source, inside = self._locate(name)
         return source.head(inside)
 
-    def _locate(self, name: str) -> tuple[Source, str]:
+    def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        source, inside = self._locate(name)
+        return source.open(inside)
+
+    def _locate(self, name: str) -> tuple[StreamSource, str]:
         if name in self._broken:
             raise self._broken[name]
         return self._locations[name]

@@ -70,6 +70,20 @@ class NestingBudget:
         _check(self._inner_bytes, limit, "bytes of archives inside archives")
         _check(self._files, self._files_max, "files in archives inside archives")
 
+    def add_unpacked(self, size_bytes: int) -> None:
+        """Count further bytes of a compressed archive that declares no size, as they are unpacked."""
+        self._inner_bytes += size_bytes
+        limit = INNER_BYTES + INNER_BYTES_RATIO * self._disk_bytes
+        _check(self._inner_bytes, limit, "bytes of archives inside archives")
+
+    def add_contents(self, *, files: int, size_bytes: int) -> None:
+        """Count files that are found inside a nested archive, or rows that are unpacked from a table."""
+        self._files += files
+        self._content_bytes += size_bytes
+        _check(self._files, self._files_max, "files in archives inside archives")
+        limit = CONTENT_BYTES + CONTENT_BYTES_RATIO * self._disk_bytes
+        _check(self._content_bytes, limit, "bytes unpacked from archives inside archives")
+
     def open_inner(self, file: IO[bytes], *, max_members: int) -> ZipFile:
         """Open a zip archive that was found inside another, and count its files and their sizes towards the limits."""
         left = self._files_max - self._files
@@ -80,10 +94,8 @@ class NestingBudget:
                 _check(self._files + int(error.got), self._files_max, "files in archives inside archives")
             raise
         members = archive.infolist()
-        self._files += len(members)
-        self._content_bytes += sum(min(member.file_size, MAX_FILE_BYTES) for member in members)
-        limit = CONTENT_BYTES + CONTENT_BYTES_RATIO * self._disk_bytes
-        _check(self._content_bytes, limit, "bytes unpacked from archives inside archives")
+        size_bytes = sum(min(member.file_size, MAX_FILE_BYTES) for member in members)
+        self.add_contents(files=len(members), size_bytes=size_bytes)
         return archive
 
     @property
