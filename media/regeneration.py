@@ -6,14 +6,12 @@ reads the generator's file as data, and runs it only if it has the known hash. A
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Sequence
 from functools import cache
 from itertools import count, islice
 from pathlib import Path
 from threading import Lock
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,12 +22,7 @@ from .errors import MissingPackageError
 from .pixels.pixel_hashing import Pixels
 from .portraits.codes import portrait_codes
 from .portraits.recipe import PORTRAITS_SHA256, CannotRegenerate, PortraitRecipe
-from .system.resources import usable_cores
 
-ResultT = TypeVar("ResultT")
-
-AHEAD_PER_CORE: Final = 8
-"""How many images each core may generate before the caller takes them."""
 IMAGES_PER_CALL: Final = 4
 """Four images in one call of the network save a tenth of its time. Each costs memory on every core."""
 UNOPTIMIZED_IMAGES: Final = 8
@@ -78,28 +71,3 @@ def _to_rgb(planes: NDArray[np.float32]) -> NDArray[np.uint8]:
     planes *= _HALF_RANGE
     levels = np.rint(planes, out=planes).clip(0, 255, out=planes).astype(np.uint8)
     return np.stack(list(levels.swapaxes(0, 1)), axis=-1)
-
-
-def render_portraits(
-    recipe: PortraitRecipe, indices: Iterable[int], finish: Callable[[Pixels], ResultT]
-) -> Generator[ResultT, None, None]:
-    """Generate portraits on all cores, and yield what `finish` makes of each, in the order of `indices`.
-
-    `finish` runs in the worker threads, so it is the place for hashing and encoding.
-
-    Raises:
-        CannotRegenerate: this installation cannot run the generator.
-    """
-    load_portraits()
-    cores = usable_cores()
-    waiting: deque[Future[ResultT]] = deque()
-    pool = ThreadPoolExecutor(cores, thread_name_prefix="regenerate")
-    try:
-        for index in indices:
-            waiting.append(pool.submit(lambda number: finish(render_portrait(recipe, number)), index))
-            if len(waiting) > AHEAD_PER_CORE * cores:
-                yield waiting.popleft().result()
-        while waiting:
-            yield waiting.popleft().result()
-    finally:
-        pool.shutdown(cancel_futures=True)

@@ -12,11 +12,17 @@ if TYPE_CHECKING:
 
     from ...node.client.auditing.audit import Audit
     from ...node.client.auditing.batch_result import BatchAudit
+    from ...node.client.auditing.data_set_result import DataSetAudit
     from ...node.settings.data_dir import DataDir
 
 
 def write_proof(
-    found: Audit | BatchAudit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir
+    found: Audit | BatchAudit | DataSetAudit,
+    path: Path,
+    *,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
     from ...node.client.auditing.proof_files import NoProof

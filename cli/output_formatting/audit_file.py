@@ -5,7 +5,8 @@ An existing file is appended to, so that a repeated command audits only the imag
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -14,10 +15,12 @@ from ..errors import UsageError
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (
     COLUMNS,
+    GONE,
     ResultRow,
     cell,
     csv_heading,
     csv_line,
+    gone_line,
     json_line,
     printable_name,
     row_of,
@@ -33,7 +36,7 @@ JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})
 class AuditFile:
     """The open CSV or JSON Lines file to which `facechain audit --out` appends one result per image.
 
-    If an image has several lines, because its result has changed, the last one counts.
+    If an image has several lines, because its result has changed, the last one counts. That may say that it is `gone`.
     """
 
     def __init__(self, path: Path, file: BinaryIO, *, regenerate: bool = False) -> None:
@@ -43,6 +46,9 @@ class AuditFile:
         gets a new line once it is generated again. Random samples add none, or the file would grow with each run.
         """
         self._file = file
+        self._written_ns = os.fstat(file.fileno()).st_mtime_ns
+        self._met: set[str] = set()
+        """The subjects that this run has audited or skipped."""
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_audit_file(path, file, is_csv=self._is_csv)
         self._rows = {row.subject: row for row in self._earlier.rows}
@@ -57,12 +63,36 @@ class AuditFile:
     @property
     def rows(self) -> list[ResultRow]:
         """The result for each image in the file, including those of earlier runs."""
-        return list(self._rows.values())
+        return [row for row in self._rows.values() if row.result != GONE]
 
     def has(self, name: str, *, regenerated: bool = False) -> bool:
-        """Return whether the file has a result for the image `name`: with `regenerated`, one of generating it again."""
+        """Return whether the file has a result for the image `name`: with `regenerated`, one of generating it again.
+
+        A fault does not count if the image's file has changed since, because it may have been repaired.
+        """
         row = self._find(name)
-        return row is not None and not (regenerated and row.regenerated is None)
+        if row is None or row.result == GONE:
+            return False
+        self._met.add(row.subject)
+        return not (regenerated and row.regenerated is None) and not (
+            row.exit_code and self._has_changed(name)
+        )
+
+    def _has_changed(self, name: str) -> bool:
+        """Return whether a file, or the archive that holds it, is newer than the saved results."""
+        path = Path(name)
+        file = next((item for item in (path, *path.parents) if os.path.isfile(item)), None)  # noqa: PTH113 - never raises
+        return file is not None and max(file.stat().st_ctime_ns, file.stat().st_mtime_ns) > self._written_ns
+
+    def settle(self, prefix: str, *, only_faults: bool) -> None:
+        """Cancel the lines on the files below `prefix` that this run has not met, once it has met all that are there."""
+        starts = (cell(prefix), printable_name(prefix))
+        for subject, row in list(self._rows.items()):
+            is_stale = subject.startswith(starts) and subject not in self._met and row.result != GONE
+            if is_stale and (row.exit_code or not only_faults):
+                columns = (self._earlier.columns or COLUMNS) if self._is_csv else None
+                self._write_line(gone_line(subject, columns=columns, delimiter=self._earlier.delimiter))
+                self._rows[subject] = ResultRow(subject=subject, result=GONE, exit_code=0)
 
     def _find(self, name: str) -> ResultRow | None:
         written = cell(name) if self._is_csv else printable_name(name)
@@ -70,17 +100,20 @@ class AuditFile:
         forms = (written, printable_name(name), self._encoded(written).decode(self._earlier.encoding))
         return next((self._rows[form] for form in forms if form in self._rows), None)
 
-    def add(self, item: Audited) -> None:
+    def add(self, item: Audited, not_checked: Sequence[str] = ()) -> None:
         """Append a result in the file's existing format and encoding, and flush it, unless it is there already.
 
-        A failure to reproduce an image is not replaced by a result that did not try.
+        A failure to reproduce an image is not replaced by a result that did not try. `not_checked` is for `json_line`.
         """
         row, earlier = row_of(item), self._find(item.name)
+        self._met.add((earlier or row).subject)
         if earlier is not None and not self._supersedes(row, earlier):
             return
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
         self._write_line(
-            csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item)
+            csv_line(item, columns=columns, delimiter=delimiter)
+            if self._is_csv
+            else json_line(item, not_checked)
         )
         self._rows[(earlier or row).subject] = row
 
@@ -105,6 +138,7 @@ def open_audit_file(path: Path, *, regenerate: bool = False) -> Iterator[AuditFi
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
         raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")
-    path.touch()
+    if not path.exists():  # the time of an existing file says which faults may have been repaired since
+        path.touch()
     with path.open("r+b") as file:
         yield AuditFile(path, file, regenerate=regenerate)

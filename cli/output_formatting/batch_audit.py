@@ -7,41 +7,46 @@ from typing import Any
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.model_terms import registered_terms
-from ...media.dataset.table import METADATA_FILE
-from ...media.files.image_finder import SHOWN_MAX, join_names
+from ...media.dataset.layout import METADATA_FILE
+from ...media.files.image_finder import SHOWN_MAX
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.batch_result import BatchAudit, ImageProblem
-from ...node.client.auditing.regenerator import NOT_SAMPLED
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows, remedy_lines
-from .bulk_audit_lines import printable_name
+from .data_set_statements import (
+    completeness,
+    fault_rows,
+    files_json,
+    images_text,
+    label_lines,
+    labels_text,
+    names_text,
+    proof_lines,
+)
 
 
 def batch_json(found: BatchAudit) -> dict[str, Any]:
     """Return the audit of a batch as an object, for the summary that --json prints with --out."""
-    provenance, labels = found.batch.provenance, found.labels
+    provenance = found.batch.provenance
     return {
         "id": found.batch.id.hex(),
         "result": found.result.value,
         "headline": _headline(found),
         "proven": found.is_proven,
+        "contents_proven": found.are_contents_proven,
+        "complete": None if found.folder is None else found.is_complete,
+        "path": None if found.folder is None else str(found.folder),
         "authors": [key.hex() for key in found.batch.authors],
         "model": None if provenance.model is None else provenance.model.stage.name,
         "terms": registered_terms(provenance),
         "registered": found.registered,
         "present": None if found.folder is None else found.present,
+        "moved": found.moved,
         "excused": found.excused,
         "tried": found.tried,
         "reproduced": found.reproduced,
         "problems": {problem.value: list(names) for problem, names in found.problems.items()},
-        "labels": None
-        if labels is None
-        else {
-            "checked": labels.checked,
-            "not_checked": labels.not_checked,
-            "problems": labels.problems,
-            "missing": labels.is_missing,
-        },
+        **files_json(found),
         "left_out": {"charts": found.charts, "hidden": found.hidden},
         "misnamed": found.is_misnamed,
         "withdrawals_proven": found.withdrawals_proven,
@@ -51,7 +56,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
 def batch_lines(found: BatchAudit) -> list[str]:
     """Return the audit of a batch as text: the result, what is proven, the bad images, and the registration."""
     first = f"{found.result.value.upper().replace('-', ' ')}: {_headline(found)}"
-    lines = [first, *_proof_lines(found)]
+    lines = [first, *_statements(found)]
     lines += [sentence(reason.text) for reason in found.batch.reasons if reason.text not in first]
     if found.is_misnamed:
         lines.append(
@@ -71,15 +76,23 @@ def _headline(found: BatchAudit) -> str:
     counts = {problem: len(names) for problem, names in found.problems.items()}
     faults = []
     if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
-        faults.append(f"the registered model does not give {_images(count)} of this batch")
+        faults.append(f"the registered model does not give {images_text(count)} of this batch")
     if count := counts.pop(ImageProblem.UNPROVEN, 0):
-        faults.append(f"{_images(count)} could not be generated again")
+        faults.append(f"{images_text(count)} could not be generated again")
     if found.labels is not None and found.labels.problems:
         counts.pop(ImageProblem.RELABELLED, 0)
         faults.append("the labels are not the registered ones")
+    if found.card is not None and found.card.problems:
+        faults.append("the card leads to data that was not checked")
     is_unvouched = counts.pop(ImageProblem.UNVOUCHED, 0) or found.batch.result is Result.UNVOUCHED
-    faults += (f"{_images(count)} {'is' if count == 1 else 'are'} {kind}" for kind, count in counts.items())
-    if found.labels is not None and found.labels.is_missing:
+    for kind, count in counts.items():
+        what = (
+            images_text(count).replace("image", "file")
+            if kind is ImageProblem.FOREIGN
+            else images_text(count)
+        )
+        faults.append(f"{what} {'is' if count == 1 else 'are'} {kind}")
+    if found.labels is not None and found.labels.is_missing and not found.is_subset:
         faults.append(f"the table of labels, {METADATA_FILE}, is missing")
     if is_unvouched:
         faults.append("you have no trust anchor for this chain")
@@ -89,29 +102,34 @@ def _headline(found: BatchAudit) -> str:
     what = "a batch of"
     if len(found.batch.parts) < header.part_count:
         what = f"part {header.part_index + 1} of {header.part_count} of a batch, with"
+    if found.folder is not None and found.missing:
+        what = f"{found.present + found.moved:,} from {what}"
     claims = dict.fromkeys(part.provenance.claimed_as for part in found.batch.parts)
-    return f"{what} {_images(found.registered)}, registered as {' or '.join(claims)}"
+    return f"{what} {images_text(found.registered)}, registered as {' or '.join(claims)}"
 
 
-def _proof_lines(found: BatchAudit) -> Iterator[str]:
-    if found.is_proven:
-        which = (
-            "every registered pixel hash"
-            if found.folder is None
-            else "every image of the batch in this folder"
-        )
-        yield f"Proven: for {which}, this machine generated the same pixels from the registered seed, so they are no photograph."
-    elif found.result is Result.VERIFIED:
+def _statements(found: BatchAudit) -> Iterator[str]:
+    """Yield what is proven about the images that are there, and apart from that whether they are all."""
+    which = (
+        "every registered pixel hash" if found.folder is None else "every image of the batch in this folder"
+    )
+    if found.result is Result.VERIFIED and not found.are_contents_proven:
         yield ONLY_A_CLAIM
-    for why in found.not_tried:
-        if why == NOT_SAMPLED.text:
-            yield f"Not proven: only a random sample of {_images(found.tried)} was generated again. --regenerate checks all."
-        else:
-            yield f"Not proven: {why}."
-    if found.reproduced > found.proven:
-        yield "A match with this generator does not rule out a photograph, because a generator can store one."
+    yield from proof_lines(found, proven=which if found.are_contents_proven else None)
     if found.folder is None:
         yield "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
+        return
+    yield from label_lines(found.labels)
+    yield completeness(
+        present=found.registered - found.excused - found.missing,
+        registered=found.registered,
+        excused=found.excused,
+        is_signed=found.withdrawals_proven,
+    )
+    if found.moved:
+        yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
+    if found.problems and found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}:
+        yield "If you took a part of the batch or moved its images yourself, pass --subset."
 
 
 def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
@@ -119,26 +137,17 @@ def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
         is_said = problem in {ImageProblem.UNVOUCHED, ImageProblem.UNPROVEN} and len(names) == found.present
         if not is_said and problem is not ImageProblem.RELABELLED:
             rest = " (--out lists all)" if len(names) > SHOWN_MAX else ""
-            yield problem.value.replace("-", " "), printable_name(join_names(names)) + rest
-    for text in () if found.labels is None else found.labels.problems[:SHOWN_MAX]:
-        yield "changed labels", printable_name(text)
+            yield problem.value.replace("-", " "), names_text(names) + rest
+    yield from fault_rows(found.labels, found.card)
 
 
 def _count_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
-    present = "" if found.folder is None else f"{found.present:,} present, "
+    present = "" if found.folder is None else f"{found.present + found.moved:,} present, "
     excused = f"; {found.excused:,} withdrawn or erased, and absent" if found.excused else ""
     yield "images", f"{found.registered:,} registered, {present}{found.reproduced:,} reproduced{excused}"
     if found.labels is not None and found.labels.is_missing:
         yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
     elif found.labels is not None:
-        columns = {"checked": found.labels.checked, "not checked": found.labels.not_checked}
-        said = "; ".join(f"{state}: {join_names(names)}" for state, names in columns.items() if names)
-        yield "labels", printable_name(said) or "not checked"
-    if found.folder is not None:
-        hidden = f", and the hidden {printable_name(join_names(found.hidden))}" if found.hidden else ""
-        charts = f"the charts {join_names(found.charts)}; " if found.charts else ""
-        yield "left out", f"{charts}the card and other files that are no images{hidden}"
-
-
-def _images(count: int) -> str:
-    return f"{count:,} image{'' if count == 1 else 's'}"
+        yield "labels", labels_text(found.labels)
+    if found.hidden:
+        yield "hidden", names_text(found.hidden)

@@ -9,12 +9,14 @@ import csv
 import io
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.model_terms import registered_terms
+from ...media.files.image_finder import SHOWN_MAX
 from ...media.files.spreadsheet_cells import without_formula
+from ...node.client.auditing.data_set_result import most_severe_code
 from ...node.client.base.errors import ExitCode
 from .audit import audit_json, headline, plain_headline, reproduction_note
 
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"
 """The label in the `result` column for an image that could be read, but whose audit ended with an error."""
+GONE: Final = "gone"
+"""The result of a line which says that the earlier lines on its subject no longer count."""
+GONE_HEADLINE: Final = "this file is no longer there, or is no longer a fault"
 
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
@@ -34,18 +39,6 @@ COLUMNS: Final = (
 )
 
 _REASONS_SHOWN_MAX: Final = 5
-_SEVERITY: Final = {
-    ExitCode.OK: 0,
-    ExitCode.NOT_FOUND: 1,
-    ExitCode.USAGE: 2,
-    ExitCode.WITHDRAWN: 4,
-    ExitCode.FAILED: 5,
-}
-_INCONCLUSIVE_SEVERITY: Final = 3
-"""The rank of the exit code "inconclusive" among the exit codes of audits, and of any code without a rank.
-
-A command that audits many images exits with the code that ranks highest.
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,8 +79,11 @@ def text_line(item: Audited) -> str:
     return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}{note}"
 
 
-def json_line(item: Audited) -> str:
-    """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`."""
+def json_line(item: Audited, not_checked: Sequence[str] = ()) -> str:
+    """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`.
+
+    `not_checked` has the files beside the image that no audit covers. The line names the first few.
+    """
     row = row_of(item)
     content: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
     if item.audit is None:
@@ -96,6 +92,8 @@ def json_line(item: Audited) -> str:
         content |= audit_json(item.audit) | {"result": row.result}
     if item.problem is not None:
         content["problem"] = item.problem.value
+    if not_checked:
+        content["not_checked"] = list(not_checked[:SHOWN_MAX])
     return json.dumps(content)
 
 
@@ -138,6 +136,14 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
     return _csv([cells.get(name, "") for name in columns], delimiter)
 
 
+def gone_line(subject: str, *, columns: Iterable[str] | None, delimiter: str) -> str:
+    """Return the line that cancels the earlier ones on a subject: in CSV with `columns`, and otherwise in JSON."""
+    cells = {"subject": subject, "exit_code": 0, "result": GONE, "headline": GONE_HEADLINE}
+    return (
+        json.dumps(cells) if columns is None else _csv([cells.get(name, "") for name in columns], delimiter)
+    )
+
+
 def cell(value: object) -> str:
     """Format a value for a CSV cell, with an apostrophe before anything that could start a formula."""
     return without_formula(printable_name(str(value)))
@@ -146,16 +152,12 @@ def cell(value: object) -> str:
 def summary(rows: Iterable[ResultRow]) -> dict[str, Any]:
     """Return the number of images with each result, and the most severe exit code."""
     results: Counter[str] = Counter()
-    most_severe = int(ExitCode.OK)
+    codes: set[int] = set()
     for row in rows:
         results[row.result] += 1
-        most_severe = max(most_severe, row.exit_code, key=_severity)
+        codes.add(row.exit_code)
+    most_severe = most_severe_code(codes)
     return {"audited": results.total(), "results": dict(results.most_common()), "exit_code": most_severe}
-
-
-def most_severe_code(codes: Iterable[int]) -> int:
-    """Return the exit code of a command that made audits with these exit codes."""
-    return max(codes, key=_severity, default=int(ExitCode.OK))
 
 
 class RegenerationCounts:
@@ -190,10 +192,6 @@ def summary_line(content: dict[str, Any]) -> str:
     """Format the counts of audit results as one line, such as "3 audited: 2 verified, 1 not-found"."""
     counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
     return f"{content['audited']} audited: {counts or 'none'}"
-
-
-def _severity(code: int) -> int:
-    return _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY)
 
 
 def _headline(item: Audited) -> str:

@@ -30,6 +30,7 @@ from ..common.trusted_network import trusted_network
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.audit import audit_json, audit_lines
 from .audit_many import AuditRun, is_many
+from .audit_output import subset_option
 from .verify import verify
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--api", "--trust-network", "--proof", "--out", "--verbose"],
+        USUAL: ["--api", "--trust-network", "--subset", "--proof", "--out", "--verbose"],
         "Generating the image again": [
             "--regenerate",
             "--no-regenerate",
@@ -57,6 +58,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
     epilog=examples(
         "facechain audit 3f7a…c2",
         "facechain audit batch/ --regenerate --proof batch.fcproof --trust-network genesis.json",
+        "facechain audit train.parquet --regenerate",
         "facechain audit faces/ more.zip --out answers.csv",
     ),
 )
@@ -73,6 +75,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
     metavar="FILE",
     help="Write a line for each image to a .csv or .jsonl file. Images that already have a line are skipped.",
 )
+@subset_option
 @regenerate_flags
 @regeneration_options
 @network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
@@ -94,12 +97,14 @@ def audit(
     data_dir: DataDir,
     as_json: bool,
     verbose: bool = False,
+    subset: bool = False,
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
-    SUBJECT is an image file, its hash, a folder, a zip archive or the id of a batch. With `-`, hashes and
-    paths, or the lines of `sha256sum`, are read from standard input. A folder from `produce` or `fetch` is audited
-    as a whole batch, with its labels. Of other images, each gets one line.
+    SUBJECT is an image file, its hash, the id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
+    or Arrow file. With `-`, hashes and paths, or the lines of `sha256sum`, are read from standard input. Each
+    folder from `produce` or `fetch` is audited as a whole batch. Other images are audited one by one, with the
+    labels that their tables give them.
 
     The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
     anchor is the network's genesis file. A registration proves which key registered these pixels, and when.
@@ -114,7 +119,9 @@ def audit(
         means, regenerate=regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
     )
     subjects = (subject, *more)
-    run = AuditRun(policy=policy, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json)
+    run = AuditRun(
+        policy=policy, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json, subset=subset
+    )
     if out is not None or is_many(subjects):
         return run.audit(subjects, out=out, proof=proof)
     result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)

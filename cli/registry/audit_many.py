@@ -1,4 +1,4 @@
-"""Implements `facechain audit` for batches and for many images, with one overall exit code."""
+"""Implements `facechain audit` for batches, data sets and many images, with one overall exit code."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, nullcontext
+from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -25,10 +25,14 @@ if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
     from ...media.files.image_finder import LeftOut
     from ...node.client.auditing.audit import Audit
+    from ...node.client.auditing.batch_audit import BatchAuditor
     from ...node.client.auditing.batch_result import BatchAudit
+    from ...node.client.auditing.bulk_audit import Audited
     from ...node.client.auditing.bulk_inputs import AuditInput
+    from ...node.client.auditing.data_set_result import DataSetAudit
     from ...node.client.auditing.regenerator import RegenerationPolicy
     from ...node.client.base.low_level_client import NodeApi
+    from ...node.client.submitting.delivery import Progress
     from ...node.settings.data_dir import DataDir
     from ..output_formatting.audit_file import AuditFile
 
@@ -37,16 +41,17 @@ ResultT = TypeVar("ResultT")
 _CHECKSUM_LINE: Final = re.compile(
     r"\\?(?:([0-9a-f]{64})[ \t].+|SHA(?:2-)?256 ?\(.*\) ?= ([0-9a-f]{64}))", re.IGNORECASE
 )
+_ONE_PROOF: Final = "--proof works with only one image or one registered batch"
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
 """The size limit of a list of images to audit that is read from standard input. It allows two million hashes."""
 
 
 def is_many(subjects: Sequence[str]) -> bool:
-    """Return whether the arguments can name several images: more than one argument, `-`, a folder or an archive."""
-    from ...media.files.image_finder import is_folder_or_archive
+    """Return whether the arguments can name several images: more than one argument, `-`, or a data set."""
+    from ...media.dataset.forms import holds_many
 
-    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or is_folder_or_archive(Path(subjects[0]))
+    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
 
 
 def audit_many(
@@ -81,7 +86,8 @@ class AuditRun:
     api: str
     data_dir: DataDir
     as_json: bool
-    _batches: dict[str, RegisteredBatch | None] = field(default_factory=dict)
+    subset: bool = False
+    _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
     _codes: set[int] = field(default_factory=set)
 
     def regenerate(self, audit: Audit) -> Audit:
@@ -91,102 +97,136 @@ class AuditRun:
         return self._ask(lambda client: regenerate_one(client, audit, self.policy))
 
     def find_batch(self, subject: str) -> RegisteredBatch | None:
-        """Return the registered batch that an argument names by its id or its folder, if it names one."""
-        if subject not in self._batches:
-            self._batches[subject] = self._read_batch(hash_unless_file(subject) or Path(subject))
-        return self._batches[subject]
+        """Return the registered batch whose id an argument is, if it is one."""
+        digest = hash_unless_file(subject)
+        return None if digest is None else self._ask(lambda client: self._find_batch(client, digest))
 
-    def _read_batch(self, named: Path | bytes) -> RegisteredBatch | None:
-        if isinstance(named, Path) and not named.is_dir():
-            return None
-        from ...node.client.auditing.batch_audit import find_batch
-        from ...node.client.auditing.batch_folder import is_batch_folder
-        from ...node.client.auditing.registered_batch import BatchPruned
+    async def _find_batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
+        from ...node.client.auditing.registered_batch import BatchPruned, find_batch
         from ...node.client.submitting.outbox import Outbox
 
-        if isinstance(named, Path) and not is_batch_folder(named):
-            return None
-        (trusted, store), outbox = (
-            network_and_trust_store(self.trust_network, self.data_dir),
-            Outbox.of(self.data_dir),
-        )
-        try:
-            return self._ask(lambda client: find_batch(client, named, outbox, trusted=trusted, keeper=store))
-        except BatchPruned as error:
-            say(f"note: {error}")
-            self._codes.add(ExitCode.UNVOUCHED)
-        except NotFoundError as error:
-            if isinstance(named, Path):
-                say(f"note: {error.message}. Its images are audited one by one.")
-                self._codes.add(error.exit_code)
-        return None
+        if digest not in self._batches:
+            trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
+            self._batches[digest] = None
+            try:
+                with suppress(NotFoundError):
+                    outbox = Outbox.of(self.data_dir)
+                    self._batches[digest] = await find_batch(
+                        client, digest, outbox, trusted=trusted, keeper=store
+                    )
+            except BatchPruned as error:
+                say(f"note: {error}")
+                self._codes.add(ExitCode.UNVOUCHED)
+        return self._batches[digest]
 
     def audit(self, subjects: Sequence[str], *, out: Path | None, proof: Path | None) -> int:
-        """Audit batches as wholes and everything else image by image, and return the most severe exit code."""
+        """Audit batches and data sets as wholes and other images one by one, and return the most severe exit code."""
+        from ...media.dataset.forms import holds_many
         from ..output_formatting.audit_file import open_audit_file
 
         regenerate = bool(self.policy.regenerate)
         with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:
-            named = (item for item in subjects if item and (len(subjects) == 1 or Path(item).is_dir()))
-            batches = {item: batch for item in named if (batch := self.find_batch(item)) is not None}
-            if proof is not None and not len(subjects) == len(batches) == 1:
-                raise UsageError("--proof works with only one image or one registered batch")
-            given = [
-                item for subject in subjects if subject not in batches for item in _parse_subject(subject)
-            ]
-            if not (given or batches):
+            if proof is not None and (len(subjects) > 1 or subjects[0] == STANDARD_INPUT):
+                raise UsageError(_ONE_PROOF)
+            given = list(dict.fromkeys(item for subject in subjects for item in _parse_subject(subject)))
+            if not given:
                 raise UsageError(
                     "there is nothing to audit: the list is empty",
                     advice="give one hash or path on each line",
                 )
-            output = AuditOutput(file, out, as_json=self.as_json)
-            for subject, batch in batches.items():
-                found = self._audit_batch(batch, None if hash_unless_file(subject) else Path(subject), output)
-                if proof is not None:
+            output, singles = AuditOutput(file, out, as_json=self.as_json), []
+            for item in given:
+                found: BatchAudit | DataSetAudit | None = None
+                if isinstance(item, Path):
+                    found = self._audit_data_set(item, output) if holds_many(item) else None
+                elif len(given) == 1 and (batch := self.find_batch(item)) is not None:
+                    found = self._audit_id(batch, output)
+                if found is None:
+                    singles.append(item)
+                elif proof is not None:
                     write_proof(
                         found, proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
                     )
-            if given:
-                self._audit_images(given, output)
+            if singles and proof is not None:
+                raise UsageError(_ONE_PROOF)
+            for batch in self._audit_images(singles, output) if singles else ():
+                self._audit_id(batch, output)
             return output.finish(self._codes)
 
-    def _audit_batch(self, batch: RegisteredBatch, folder: Path | None, output: AuditOutput) -> BatchAudit:
+    def _auditor(
+        self, client: NodeApi, progress: Progress, on_image: Callable[[Audited], object] | None
+    ) -> BatchAuditor:
         from ...node.client.auditing.batch_audit import BatchAuditor
 
         trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
-        has_lines = folder is None or self.as_json or output.file is not None
-        with bars(quiet=has_lines and output.is_on_terminal) as progress:
-            found = self._ask(
-                lambda client: BatchAuditor(
-                    client=client,
-                    trusted=trusted,
-                    keeper=store,
-                    policy=self.policy,
-                    on_image=output.add if has_lines else None,
-                    on_progress=progress,
-                ).audit(batch, folder)
-            )
+        return BatchAuditor(
+            client=client,
+            trusted=trusted,
+            keeper=store,
+            policy=self.policy,
+            subset=self.subset,
+            on_image=on_image,
+            on_progress=progress,
+        )
+
+    def _audit_id(self, batch: RegisteredBatch, output: AuditOutput) -> BatchAudit:
+        with bars(quiet=output.is_on_terminal) as progress:
+            found = self._ask(lambda client: self._auditor(client, progress, output.add).audit(batch, None))
         output.add_batch(found)
         return found
 
-    def _audit_images(self, given: Sequence[Path | str], output: AuditOutput) -> None:
+    def _audit_data_set(self, path: Path, output: AuditOutput) -> DataSetAudit | None:
+        """Audit a folder, archive or table as a whole. Return None if it has only image files."""
+        from ...node.client.auditing.data_set_audit import DataSetAuditor
+
+        async def run(client: NodeApi) -> DataSetAudit | None:
+            auditor = DataSetAuditor(
+                auditor=self._auditor(client, progress, output.add if output.has_lines else None),
+                on_start=output.start,
+                on_batch=output.add_batch,
+                on_loose_image=output.add_loose,
+                on_note=lambda text: say(f"note: {text}"),
+            )
+            return await auditor.audit_unless_plain(path)
+
+        with bars(quiet=output.has_lines and output.is_on_terminal) as progress:
+            found = self._ask(run)
+        if found is not None:
+            output.end_data_set(found)
+        return found
+
+    def _audit_images(self, given: Sequence[Path | str], output: AuditOutput) -> list[RegisteredBatch]:
+        """Audit images and hashes. Return the batches whose ids were among the hashes."""
         from ...node.client.auditing.bulk_audit import audit_each
         from ...node.client.auditing.regenerator import regenerate_each
 
         trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
         remaining = partial(_remaining, given, output.file, regenerated=bool(self.policy.regenerate))
-        total = sum(1 for _ in remaining(say_left_out))
+        total, batches = sum(1 for _ in remaining(say_left_out)), []
 
         async def run(client: NodeApi) -> None:
             done, audits = 0, audit_each(client, remaining(), trusted=trusted, keeper=store)
             async with aclosing(regenerate_each(client, audits, self.policy)) as results:
                 async for item in results:
-                    output.add_single(item)
+                    audit = item.audit
+                    is_unknown = audit is not None and audit.image is None and not audit.claims
+                    if (
+                        audit
+                        and is_unknown
+                        and (batch := await self._find_batch(client, audit.digest)) is not None
+                    ):
+                        batches.append(batch)
+                    else:
+                        output.add_single(item)
                     done += 1
                     progress("audit", done, total)
 
         with bars(quiet=output.is_on_terminal) as progress:
             self._ask(run)
+        for path in given:
+            if output.file is not None and isinstance(path, Path):
+                output.file.settle(f"{path}/", only_faults=True)
+        return batches
 
     def _ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         from ...node.client.base.api_tokens import ask_node

@@ -1,4 +1,4 @@
-"""`facechain fetch` gets a published batch from a node as a data set, checked against the chain."""
+"""`facechain fetch` gets a published batch as a data set, from a node or from its proof file."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ from ..common.options import (
     api_option,
     data_dir_option,
     examples,
+    file_option,
     folder_option,
     json_option,
     trust_network_option,
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import bars
-from ..common.trusted_network import node_client
+from ..common.trusted_network import node_client, trusted_network
+from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...node.client.fetching.results import FetchedBatch
@@ -29,19 +31,42 @@ if TYPE_CHECKING:
 
 @click.command(
     epilog=examples(
-        "facechain fetch 9c1e…47 --out faces/ --api https://node.example --trust-network genesis.json"
+        "facechain fetch 9c1e…47 --out faces/ --api https://node.example --trust-network genesis.json",
+        "facechain fetch --from faces.fcproof --out faces/ --trust-network genesis.json",
     )
 )
-@click.argument("batch_id")
+@click.argument("batch_id", required=False)
 @folder_option("--out", cls=LongNameOption, required=True, metavar="FOLDER", help="Folder for the data set.")
+@click.option(
+    "--count",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="Take only the first N images, and the remaining ones of the last person.",
+)
+@file_option(
+    "--from",
+    "proof",
+    cls=LongNameOption,
+    exists=True,
+    metavar="FILE",
+    help="Ask no node, and generate a public batch of portraits again from its proof file.",
+)
 @trust_network_option
 @api_option
 @data_dir_option
 @json_option
 def fetch(
-    *, batch_id: str, out: Path, trust_network: str | None, api: str, data_dir: DataDir, as_json: bool
+    *,
+    batch_id: str | None,
+    out: Path,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+    count: int | None = None,
+    proof: Path | None = None,
 ) -> int:
-    """Download a published batch as a data set, with its labels and card.
+    """Download a published batch as a data set, with its labels, its card and its proof file.
 
     BATCH_ID is the id of a batch, of a group of parts, or of one part. Each file is checked against the chain.
     Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
@@ -51,19 +76,41 @@ def fetch(
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
     from ...node.client.base.node_url import without_credentials
+    from ...node.client.fetching.fetch import restore_batch
 
-    with bars() as progress, node_client(api, data_dir, trust_network) as node:
-        fetched = node.fetch(batch_id, out, on_progress=progress)
+    with bars() as progress:
+        if batch_id is not None and proof is None:
+            with node_client(api, data_dir, trust_network) as node:
+                fetched = node.fetch(batch_id, out, count=count, on_progress=progress)
+            check = ["audit", str(out), "--api", without_credentials(api)]
+        elif batch_id is None and proof is not None:
+            trusted = trusted_network(trust_network, data_dir)
+            network = None if trusted is None else trusted.hex()
+            fetched = restore_batch(
+                proof, out, count=count, network=network, data_dir=data_dir.root, on_progress=progress
+            )
+            check = ["verify", str(out)]
+        else:
+            raise UsageError("name either the id of a batch, or its proof file with --from")
     for warning in fetched.warnings:
         say(f"warning: {warning}")
-    emit(fetched.to_json(), as_json=as_json, lines=[_headline(fetched), "", *facts(_facts(fetched))])
+    lines = [_headline(fetched), "", *facts(_facts(fetched, is_offline=proof is not None))]
+    emit(fetched.to_json(), as_json=as_json, lines=lines)
+    if proof is not None:
+        say("No node was asked, so nothing is known of withdrawals after the proof file was saved.")
+    elif fetched.awaits_checkpoint:
+        say(
+            "No checkpoint covers this batch yet, so other machines need a node or headers to check the folder's "
+            "proof file. Run this command again later to renew that file."
+        )
     if fetched.missing:
         say("To get the missing images, run this command again later, or with another node.")
     elif fetched.is_complete and not as_json:
-        prove = ["--regenerate"] if fetched.names_portraits else []
-        command = ["facechain", "audit", str(out), *prove, "--api", without_credentials(api)]
+        check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
-        say(f"Fetching does not prove that the images are synthetic. Next: {shlex.join(command + trust)}")
+        say(
+            f"Fetching does not prove that the images are synthetic. Next: {shlex.join(['facechain', *check, *trust])}"
+        )
     return fetched.exit_code
 
 
@@ -78,16 +125,22 @@ def _headline(fetched: FetchedBatch) -> str:
     return f"{state}: {fetched.images:,} of {fetched.registered:,} registered images are in {fetched.path}"
 
 
-def _facts(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:
+def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, object]]:
     from ...media.files.image_finder import join_names
 
     yield "batch", fetched.batch.hex()
     yield "author", " ".join(filter(None, (fetched.author_name, fetched.author.hex())))
     yield "model", fetched.model or "not recorded"
     yield "terms", fetched.terms or "not stated"
-    yield "downloaded", f"{fetched.downloaded:,}"
+    if not is_offline:
+        yield "downloaded", f"{fetched.downloaded:,}"
     for name, count, meaning in (
-        ("generated", fetched.generated, "from the seed, because the node did not send them"),
+        (
+            "generated",
+            fetched.generated,
+            "from the seed" + ", because the node did not send them" * (not is_offline),
+        ),
+        ("left out", fetched.not_requested, "beyond --count"),
         ("kept", fetched.kept, "from an earlier run"),
         ("other bytes", fetched.matched_by_pixels, "with the registered pixels, but not the registered file"),
         (
@@ -100,7 +153,10 @@ def _facts(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:
             yield name, f"{count:,} {meaning}"
     for name, images in (("withdrawn", fetched.withdrawn), ("erased", fetched.erased)):
         if images:
-            yield name, f"{len(images):,}, according to the node: {join_names(images)}"
+            yield (
+                name,
+                f"{len(images):,}, according to the {'proof file' if is_offline else 'node'}: {join_names(images)}",
+            )
     if fetched.missing:
         yield "missing", f"{len(fetched.missing):,}: {join_names(fetched.missing)}"
     for reason in dict.fromkeys(fetched.failed.values()):

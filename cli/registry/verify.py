@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -28,22 +31,27 @@ from ..errors import UsageError
 from ..output_formatting.absence_proof import absence_json, absence_lines
 from ..output_formatting.audit import audit_lines, claim_json, judgement_json
 from ..output_formatting.evidence_checks import other_image_lines
-from .audit_output import AuditOutput
+from .audit_output import AuditOutput, subset_option
 
 if TYPE_CHECKING:
+    from ...node.client.auditing.data_set_audit import DataSetAuditor
     from ...node.settings.data_dir import DataDir
 
 
 @click.command(
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
-        "facechain verify batch/ batch.fcproof --regenerate --network genesis.json",
+        "facechain verify faces/ --regenerate --network genesis.json",
+        "facechain verify joined.parquet a.fcproof b.fcproof --regenerate --network genesis.json",
         "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )
-@click.argument("image", metavar="IMAGE|FOLDER|ROLE_PROOF", type=click.Path(path_type=Path, exists=True))
+@click.argument("image", metavar="IMAGE|DATA_SET|ROLE_PROOF", type=click.Path(path_type=Path, exists=True))
 @click.argument("proof", required=False, type=click.Path(path_type=Path, dir_okay=False, exists=True))
+@click.argument(
+    "more", nargs=-1, metavar="[PROOF]...", type=click.Path(path_type=Path, dir_okay=False, exists=True)
+)
 @file_option(
     "--headers",
     exists=True,
@@ -69,6 +77,7 @@ if TYPE_CHECKING:
     metavar="FILE",
     help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
 )
+@subset_option
 @regenerate_flags
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @verbose_option
@@ -88,11 +97,14 @@ def verify(
     verbose: bool = False,
     regenerate: bool = False,
     no_regenerate: bool = False,
+    more: tuple[Path, ...] = (),
+    subset: bool = False,
 ) -> int:
     """Check a proof file or a signed result offline.
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
-    With the proof of a batch, its FOLDER is checked as `audit` does, and only then are images generated again.
+    With the proofs of its batches, a DATA_SET is checked as `audit` does, and only then are images generated again.
+    A folder from `fetch` holds its proof already.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
 
@@ -103,20 +115,40 @@ def verify(
     optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
+    from ...media.dataset.forms import holds_many
     from ...node.client.auditing.detection_result_file import is_result_file
     from ...node.client.auditing.role_proof import verify_role_proof
     from ..output_formatting.role_proof import RoleProofReport
 
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
-    if (image.is_dir() and proof is None) or (regenerate and not image.is_dir()):
-        what = "--regenerate needs a batch's folder and" if regenerate else "a folder needs"
+    is_data_set = holds_many(image)
+    for saved, checked in ((proof, image), (image, proof)):
+        if saved is not None and not (is_data_set or regenerate or more) and is_result_file(saved):
+            return _verify_result(saved, checked, signer, trust, as_json=as_json)
+    trusted = trusted_network(network, data_dir)
+    named = None if trusted is None else trusted.hex()
+    if height is not None and (is_data_set or proof is not None):
+        raise UsageError(
+            "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
+        )
+    if is_data_set:
+        from ...node.client.auditing.data_set_audit import offline_auditor
+
+        auditor = partial(
+            offline_auditor,
+            [] if proof is None else [proof, *more],
+            regenerate=choice,
+            subset=subset,
+            network=named,
+            headers=headers,
+            data_dir=data_dir.root,
+        )
+        return _verify_data_set(image, auditor, as_json=as_json)
+    if regenerate or more:
+        what = "--regenerate needs a data set and" if regenerate else "several proofs need a data set with"
         raise UsageError(
             f"{what} the proof of its batch", advice="save it with `facechain audit FOLDER --proof FILE`"
         )
-    for saved, checked in ((proof, image), (image, proof)):
-        if saved is not None and not image.is_dir() and is_result_file(saved):
-            return _verify_result(saved, checked, signer, trust, as_json=as_json)
-    trusted = trusted_network(network, data_dir)
     if proof is None:
         store = trust_store(trusted, data_dir)
         answer = RoleProofReport.of(
@@ -124,41 +156,17 @@ def verify(
         )
         emit_report(answer.json(), as_json=as_json, lines=answer.lines())
         return answer.exit_code
-    if height is not None:
-        raise UsageError(
-            "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
-        )
-    named = None if trusted is None else trusted.hex()
-    if image.is_dir():
-        return _verify_batch(image, proof, named, headers, data_dir, regenerate=choice, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
 
 
-def _verify_batch(
-    folder: Path,
-    proof: Path,
-    network: str | None,
-    headers: Path | None,
-    data_dir: DataDir,
-    *,
-    regenerate: bool | None,
-    as_json: bool,
-) -> int:
-    from ...node.client.auditing.batch_audit import verify_batch_proof
+def _verify_data_set(path: Path, make_auditor: Callable[..., DataSetAuditor], *, as_json: bool) -> int:
+    from ...node.client.base.asyncio_bridge import run_offline
 
     output = AuditOutput(None, None, as_json=as_json)
     with bars(quiet=as_json and output.is_on_terminal) as progress:
-        found = verify_batch_proof(
-            folder,
-            proof,
-            regenerate=regenerate,
-            network=network,
-            headers=headers,
-            data_dir=data_dir.root,
-            on_image=output.add if as_json else None,
-            on_progress=progress,
-        )
-    output.add_batch(found)
+        auditor = make_auditor(on_image=output.add if as_json else None, on_progress=progress)
+        found = run_offline(replace(auditor, on_start=output.start, on_batch=output.add_batch).audit(path))
+    output.end_data_set(found)
     return output.finish()
 
 

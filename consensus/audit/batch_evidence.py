@@ -78,6 +78,11 @@ class BatchEvidence:
 
     parts: tuple[PartEvidence, ...]
 
+    @property
+    def is_final(self) -> bool:
+        """Whether the proof of every part leads to a checkpoint, so that it verifies without block headers."""
+        return all(part.evidence.links for part in self.parts)
+
     def encode(self) -> bytes:
         """Return the proof file: magic, version, canonical MessagePack."""
         return _PREFIX + pack([part.values() for part in self.parts])

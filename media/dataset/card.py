@@ -142,6 +142,11 @@ def add_registration(
     write_file(folder / CARD_FILE, f"{before.rstrip()}\n\n{_section(*paragraphs)}{after}".encode())
 
 
+def license_of(terms: str | None) -> str:
+    """Return the Hub's name for the licence of images with these terms."""
+    return "cc-by-4.0" if terms == PORTRAITS_TERMS else "other" if terms else "unknown"
+
+
 def _section(*paragraphs: str) -> str:
     return "\n\n".join((_BEGIN, "## Registration", *paragraphs, _END))
 
@@ -150,7 +155,7 @@ def _header(folder: Path, card: DataCard) -> Iterator[str]:
     with (folder / METADATA_FILE).open("rb") as table:
         contents = hashlib.file_digest(table, lambda: hashlib.sha256(card.images_hash)).hexdigest()
     yield "---"
-    yield f"license: {'cc-by-4.0' if card.terms == PORTRAITS_TERMS else 'other' if card.terms else 'unknown'}"
+    yield f"license: {license_of(card.terms)}"
     yield f"configs:\n- config_name: default\n  description: contents {contents}"
     yield "  data_files:\n  - split: train\n    path:"
     yield from (f"    - {IMAGES}/*{suffix}" for suffix in card.suffixes)
@@ -177,6 +182,6 @@ def _origin(card: DataCard) -> Iterator[str]:
 
 
 def _as_text(text: str) -> str:
-    """Escape a user's text, so that Markdown makes no link, image or HTML of it."""
+    """Escape a user's text, so that Markdown makes no link, image, heading or HTML of it."""
     printable = "".join(filter(str.isprintable, " ".join(text.split())))
-    return re.sub(r"[\\`*_\[\]<>&|~$]", r"\\\g<0>", printable)
+    return re.sub(r"[\\`*_\[\]<>&|~$]|^[#+-]|(?<=^\d)[.)]", r"\\\g<0>", printable)

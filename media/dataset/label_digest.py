@@ -12,13 +12,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final, Self
 
 from ...consensus.base.hashing import sha256
 from ...consensus.payloads import MAX_VALUE_BYTES
 from ..errors import FileRejected
-from .table import TABLE_BYTES_MAX, image_stem, read_text
+from .table import image_stem
 
 HASHES_FILE: Final = "label-hashes.json"
 FORMAT: Final = "facechain-label-hashes-1"
@@ -39,15 +38,14 @@ class LabelHashes:
     @classmethod
     def of(cls, rows: Iterable[Mapping[str, object]], columns: Sequence[str], salt: bytes) -> Self:
         """Hash the named columns of a table."""
-        hashes = {image_stem(row): _row_hash(row, columns, salt.hex()) for row in rows}
+        hashes = {
+            image_stem(row): _row_hash(image_stem(row), map(row.get, columns), salt.hex()) for row in rows
+        }
         return cls(salt=salt.hex(), columns=tuple(columns), rows=hashes)
 
     @classmethod
-    def read(cls, folder: Path, digest: str) -> Self:
-        """Read a folder's hashes. Raises FileRejected unless they have the registered `digest`."""
-        text = read_text(folder / HASHES_FILE, TABLE_BYTES_MAX)
-        if text is None:
-            raise FileRejected(f"{HASHES_FILE} is missing")
+    def parse(cls, text: str, digest: str) -> Self:
+        """Parse the text of the file. Raises FileRejected unless the hashes have the registered `digest`."""
         try:
             content = json.loads(text)
             found = cls(
@@ -70,9 +68,9 @@ class LabelHashes:
             names.pop()
         return {DIGEST_DETAIL: sha256(self.encode()).hex(), COLUMNS_DETAIL: listed}
 
-    def matches(self, row: Mapping[str, object]) -> bool:
-        """Return whether a row of the table has the labels that were hashed."""
-        return self.rows.get(image_stem(row)) == _row_hash(row, self.columns, self.salt)
+    def matches(self, stem: str, values: Sequence[object]) -> bool:
+        """Return whether `values`, one for each of the `columns`, are the labels of the image with this name."""
+        return self.rows.get(stem) == _row_hash(stem, values, self.salt)
 
 
 def committed_columns(details: Mapping[str, str]) -> tuple[str, ...]:
@@ -89,13 +87,10 @@ def without_digest(details: Iterable[tuple[str, str]]) -> tuple[tuple[str, str],
     return tuple(item for item in details if item[0] not in {DIGEST_DETAIL, COLUMNS_DETAIL})
 
 
-def _row_hash(row: Mapping[str, object], columns: Sequence[str], salt: str) -> str:
+def _row_hash(stem: str, values: Iterable[object], salt: str) -> str:
     # pandas saves the integers of a column with gaps as floats.
-    values = [
-        int(value) if isinstance(value, float) and value.is_integer() else value
-        for value in map(row.get, columns)
-    ]
-    return sha256(_canonical([salt, image_stem(row), values])).hex()
+    plain = [int(value) if isinstance(value, float) and value.is_integer() else value for value in values]
+    return sha256(_canonical([salt, stem, plain])).hex()
 
 
 def _canonical(content: object) -> bytes:

@@ -132,10 +132,10 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
         if found is None:
             raise
         pixels, note = found, error.got
-    found = hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
+    image = hash_image(data, name, pixels, look=perceptual_hash(pixels), note=note)
     if max(pixels.width, pixels.height) > EXAMINED_SIDE_PIXELS_MAX:
-        return found
-    return replace(found, further_data=find_further_data(data))
+        return image
+    return replace(image, further_data=find_further_data(data))
 
 
 def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:

@@ -7,7 +7,9 @@ The commands and other programs use this package to call a node's HTTP API. The 
     marking                     marking and registering an image in one call
     detecting                   checking whether an image is marked or registered as AI-generated
     compliance                  the report on the EU's Code of Practice
+    fetching                    making a published batch a data set in a folder
     decrypting                  decrypting the images of private batches
+    administering               an administrator's proposals, and the procedure for a stolen key
     witnessing                  an administrator's votes for checkpoints
     auditing                    fetching evidence from a node and verifying it locally
     submitting                  the outbox, delivery of statements and upload of images
@@ -29,9 +31,10 @@ if TYPE_CHECKING:
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .asynchronous import AsyncNodeClient
     from .auditing.audit import Audit
-    from .auditing.batch_audit import verify_batch_proof
     from .auditing.batch_result import BatchAudit, ImageProblem
     from .auditing.bulk_audit import Audited
+    from .auditing.data_set_audit import verify_batch_proof, verify_data_set
+    from .auditing.data_set_result import BatchShare, DataSetAudit, LooseAudit
     from .auditing.proof_files import Proof, verify_proof
     from .auditing.reproduction import Reproduction
     from .base.checkpoint_status import Checkpoints
@@ -62,6 +65,7 @@ if TYPE_CHECKING:
     from .compliance.report import Compliance
     from .decrypting import SavedImages
     from .detecting import Detected
+    from .fetching.fetch import restore_batch
     from .fetching.results import FetchedBatch
     from .keys import read_key, read_view_key
     from .marking.asynchronous import AsyncMarkingClient
@@ -84,11 +88,13 @@ __all__ = [
     "BatchAudit",
     "BatchImage",
     "BatchPlan",
+    "BatchShare",
     "BlockName",
     "CheckFailedError",
     "Checkpoints",
     "ClientError",
     "Compliance",
+    "DataSetAudit",
     "Detected",
     "Detection",
     "ErasureReceipt",
@@ -102,6 +108,7 @@ __all__ = [
     "JudgedAbsence",
     "LedgerKey",
     "LeftOut",
+    "LooseAudit",
     "MarkedImage",
     "MarkingClient",
     "NoWatermarkError",
@@ -136,7 +143,9 @@ __all__ = [
     "UsageError",
     "read_key",
     "read_view_key",
+    "restore_batch",
     "verify_batch_proof",
+    "verify_data_set",
     "verify_proof",
 ]
 
@@ -151,8 +160,9 @@ _MODULES = {
     "...media.watermark.trustmark_reader": "TrustMarkReader",
     ".asynchronous": "AsyncNodeClient",
     ".auditing.audit": "Audit",
-    ".auditing.batch_audit": "verify_batch_proof",
     ".auditing.batch_result": "BatchAudit ImageProblem",
+    ".auditing.data_set_audit": "verify_batch_proof verify_data_set",
+    ".auditing.data_set_result": "BatchShare DataSetAudit LooseAudit",
     ".auditing.reproduction": "Reproduction",
     ".auditing.bulk_audit": "Audited",
     ".auditing.proof_files": "Proof verify_proof",
@@ -167,6 +177,7 @@ _MODULES = {
     ".compliance.report": "Compliance",
     ".decrypting": "SavedImages",
     ".detecting": "Detected",
+    ".fetching.fetch": "restore_batch",
     ".fetching.results": "FetchedBatch",
     ".keys": "read_key read_view_key",
     ".marking.asynchronous": "AsyncMarkingClient",

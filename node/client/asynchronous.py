@@ -20,6 +20,7 @@ from .auditing.audit import Audit, audit_hash, audit_image
 from .auditing.batch_result import BatchAudit
 from .auditing.bulk_audit import audit_each
 from .auditing.bulk_inputs import each_input, read_digest, read_target
+from .auditing.data_set_result import DataSetAudit
 from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
 from .auditing.trust_store import TrustStore, read_network
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
+    from .auditing.batch_audit import BatchAuditor
     from .auditing.bulk_audit import Audited
     from .auditing.bulk_inputs import AuditSource
     from .auditing.proof_files import Proof
@@ -182,19 +184,65 @@ class AsyncNodeClient:
             NotFoundError: the batch is not on the node's chain.
             CheckFailedError: the node's answers about the batch are false.
         """
-        from .auditing.batch_audit import BatchAuditor, find_batch
+        from .auditing.data_set_audit import DataSetAuditor
+        from .auditing.registered_batch import find_batch
 
-        subject, keeper = batch if isinstance(batch, Path) else _read_id(batch), self._trust_store()
-        found = await find_batch(self.api, subject, self._outbox(), trusted=self._trusted, keeper=keeper)
-        auditor = BatchAuditor(
+        auditor = self._batch_auditor(regenerate, on_image, on_progress, subset=False)
+        if isinstance(batch, Path):
+            return await DataSetAuditor(auditor=auditor).audit_folder(batch)
+        found = await find_batch(
+            self.api, _read_id(batch), self._outbox(), trusted=self._trusted, keeper=auditor.keeper
+        )
+        return await auditor.audit(found, None)
+
+    async def audit_data_set(
+        self,
+        path: Path,
+        *,
+        regenerate: bool | None = None,
+        subset: bool = False,
+        on_image: Callable[[Audited], object] | None = None,
+        on_progress: Callable[[str, int, int], object] | None = None,
+    ) -> DataSetAudit:
+        """Audit a data set in any form: each batch folder in it as `audit_batch` does, and other images by their pixels.
+
+        Args:
+            path: a folder, a zip or tar archive, or a Parquet or Arrow file, which needs the extra `parquet`.
+            regenerate: see `audit_batch`.
+            subset: let the images of a batch folder be missing or moved.
+            on_image: called with the result for each image.
+            on_progress: called with the step's name, the count done and the total.
+
+        Raises:
+            UsageError: `path` cannot be read, exceeds a limit, or has no image.
+            CheckFailedError: the node's answers about a batch are false.
+        """
+        from .auditing.data_set_audit import DataSetAuditor
+
+        return await DataSetAuditor(
+            auditor=self._batch_auditor(regenerate, on_image, on_progress, subset=subset),
+            on_loose_image=None if on_image is None else lambda item, _is_file: on_image(item),
+        ).audit(Path(path))
+
+    def _batch_auditor(
+        self,
+        regenerate: bool | None,  # noqa: FBT001 - private, and passed on from a keyword
+        on_image: Callable[[Audited], object] | None,
+        on_progress: Callable[[str, int, int], object] | None,
+        *,
+        subset: bool,
+    ) -> BatchAuditor:
+        from .auditing.batch_audit import BatchAuditor
+
+        return BatchAuditor(
             client=self.api,
             trusted=self._trusted,
-            keeper=keeper,
+            keeper=self._trust_store(),
             policy=RegenerationPolicy(regenerate=regenerate),
+            subset=subset,
             on_image=on_image,
             on_progress=on_progress,
         )
-        return await auditor.audit(found, batch if isinstance(batch, Path) else None)
 
     async def detect(
         self,
@@ -263,33 +311,38 @@ class AsyncNodeClient:
             regenerate=regenerate,
         )
 
-    async def proof(self, image: Image | Audit | BatchAudit) -> Proof:
+    async def proof(self, image: Image | Audit | BatchAudit | DataSetAudit) -> Proof:
         """Return a proof file with which others can verify that an image is registered, or that it is not.
 
-        Given the result of `audit_batch`, return the proof of that batch, for `verify_batch_proof`.
+        Given the result of `audit_batch`, or of `audit_data_set` for one batch, return the proof of that batch.
 
         Raises:
-            NotFoundError: no proof is available; the message says why.
+            NotFoundError: no proof is available, or the audit failed in a way that no proof can show.
         """
         from .auditing.proof_files import fetch_batch_proof, fetch_proof
 
-        if isinstance(image, BatchAudit):
-            return await fetch_batch_proof(
-                self.api, image.batch, trusted=self._trusted, keeper=self._trust_store()
-            )
+        if isinstance(image, BatchAudit | DataSetAudit):
+            return await fetch_batch_proof(self.api, image)
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
 
     async def fetch(
-        self, batch: Id, folder: Path, *, on_progress: Progress = lambda _step, _done, _total: None
+        self,
+        batch: Id,
+        folder: Path,
+        *,
+        count: int | None = None,
+        on_progress: Progress = lambda _step, _done, _total: None,
     ) -> FetchedBatch:
         """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
 
         Portraits that the node lacks are generated from the seed. Withdrawn and erased images are left out.
+        The folder gets the batch's proof file, for `verify_data_set` and `restore_batch`.
 
         Args:
             batch: the id of a batch, of a group of parts, or of one part.
             folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
+            count: take only this many images from the start, and the remaining ones of the last person.
             on_progress: called from other threads with the step's name, the count done and the total.
 
         Raises:
@@ -301,7 +354,7 @@ class AsyncNodeClient:
 
         keeper = self._trust_store()
         return await fetch_batch(
-            self.api, _read_id(batch), Path(folder), keeper=keeper, on_progress=on_progress
+            self.api, _read_id(batch), Path(folder), keeper=keeper, count=count, on_progress=on_progress
         )
 
     async def compliance(

@@ -52,6 +52,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     look_up = blocking(AsyncNodeClient.look_up)
     audit = blocking(AsyncNodeClient.audit)
     audit_batch = blocking(AsyncNodeClient.audit_batch)
+    audit_data_set = blocking(AsyncNodeClient.audit_data_set)
     detect = blocking(AsyncNodeClient.detect)
     proof = blocking(AsyncNodeClient.proof)
     fetch = blocking(AsyncNodeClient.fetch)

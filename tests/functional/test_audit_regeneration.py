@@ -12,11 +12,9 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
-from facechain.gan.clusters import files as cluster_files
 from facechain.media.regeneration import load_portraits
 from facechain.node.client import ClientError, NodeClient
 from facechain.node.client.auditing import batch_audit, regenerator
-from facechain.node.client.auditing.batch_folder import CHARTS
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -277,27 +275,6 @@ def test_later_regeneration_is_saved_once(node, capsys, subject, out):
     assert [row["regenerated"] for row in rows] == (["", "true"] if out == "a.csv" else [None, True])
 
 
-def test_hidden_images_are_foreign_and_charts_are_named(node, capsys):
-    register(node, BATCH, 1)
-    for name in ("clustering", "images/.cache/.deep"):
-        (BATCH / name).mkdir(parents=True)
-    (BATCH / "clustering/clusters-pca.png").write_bytes(photograph())
-    (BATCH / "images/._00000000.png").write_bytes(b"\0\5\x16\7\0\2\0\0Mac OS X        ")
-    (BATCH / "images/.DS_Store").write_bytes(b"\0\0\0\1Bud1")
-    text = said(capsys, "audit", BATCH)
-    assert "Proven:" in text
-    assert "the charts clustering/clusters-pca.png;" in text
-    hidden = ["images/._real.png", "images/.a.png", "images/.cache/.deep/b", "images/.cache/c.png"]
-    for name in hidden:
-        (BATCH / name).write_bytes(photograph())
-    (found,) = output(capsys, "audit", "batch", "--out", "a.csv", code=2)["batches"]
-    assert (found["proven"], found["problems"]) == (False, {"foreign": hidden})
-    assert found["left_out"] == {
-        "charts": ["clustering/clusters-pca.png"],
-        "hidden": ["images/.DS_Store", "images/._00000000.png"],
-    }
-
-
 def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     batch = register(node, BATCH, 2, parts=2)
     checkpoint(node)
@@ -341,13 +318,6 @@ def test_false_author_in_the_folder_is_pointed_out(node, capsys):
     text = said(capsys, "audit", BATCH)
     assert "the folder names another" in text
     assert f"registered by {PRODUCER.public.hex()}" in text
-
-
-def test_every_chart_of_produce_is_known():
-    names = (
-        value for value in vars(cluster_files).values() if isinstance(value, str) and value.endswith(".png")
-    )
-    assert {f"clustering/{name}" for name in names} == CHARTS
 
 
 def test_standard_input_takes_checksum_lines_but_no_empty_list(node, capsys, monkeypatch):

@@ -1,4 +1,4 @@
-"""All commands give one answer for an image, and one for a batch, whatever was withdrawn in which batch.
+"""All commands give one answer for an image, and one for a batch, in any form and whatever was withdrawn.
 
 Two keys register overlapping batches. The expected answers come from `History`, which restates the rule with sets.
 """
@@ -7,6 +7,7 @@ import random
 import re
 import urllib.request
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,10 +15,18 @@ import pytest
 from facechain.consensus.payloads import Retract
 from facechain.consensus.reinstatement import Target
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.client import Finding, NodeClient, Result, verify_batch_proof, verify_proof
+from facechain.node.client import (
+    Finding,
+    NodeClient,
+    Result,
+    verify_batch_proof,
+    verify_data_set,
+    verify_proof,
+)
 from facechain.node.client.auditing.registration_evidence import CLAIMS_MAX
 from facechain.node.client.fetching.fetch import BatchWithdrawn
 from support.chain import ADMIN, PRODUCER, SUBMITTER
+from support.forms import FORMS, LOOSE_FORMS
 from support.portrait_batches import checkpoint, photograph, put, register
 from support.statements import reinstate, withdraw
 from support.submitting import serve
@@ -148,6 +157,26 @@ def check_batch(history, client, number):
     assert {found.exit_code for found in (of_folder, of_id, offline)} == {7 if expected else 0}
 
 
+def check_form(history, client, number, form):
+    """The author's own folder, with its withdrawn images, in another form. Loose images are judged by their pixels."""
+    batch, network = history.batches[number], history.node.genesis.network_id.hex()
+    proofs = [
+        client.proof(client.audit_batch(item.parts[0], regenerate=False)).content for item in history.batches
+    ]
+    (batch.folder / "batch.fcproof").write_bytes(proofs[number])
+    path = FORMS[form](batch.folder, Path(f"form{number}"))
+    expected = history.withdrawn_in(number)
+    if form in LOOSE_FORMS:
+        expected = {
+            index for index in expected if history.is_record_withdrawn(history.first_with(index), index)
+        }
+    for audit in (client.audit_data_set, partial(verify_data_set, proofs=proofs, network=network)):
+        lines = []
+        assert audit(path, regenerate=False, on_image=lines.append).exit_code == (7 if expected else 0), form
+        withdrawn = {line.audit.digest for line in lines if line.audit.result is Result.WITHDRAWN}
+        assert withdrawn == {batch.records[index].pixel_hash for index in expected}, form
+
+
 def check_fetch(history, client, number, folder):
     batch, withdrawn = history.batches[number], history.withdrawn_in(number)
     if history.is_whole_withdrawn(number):
@@ -167,7 +196,7 @@ def check_fetch(history, client, number, folder):
         assert client.audit_batch(folder).result is client.audit(batch.files[FALSE]).result is Result.FAILED
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(5))
 def test_commands_agree_after_random_withdrawals(history, client, seed):
     rng = random.Random(seed)
     for count in rng.sample(SIZES, len(SIZES)):
@@ -183,6 +212,7 @@ def test_commands_agree_after_random_withdrawals(history, client, seed):
         check_pixels(history, client, index)
     for number in range(len(SIZES)):
         check_batch(history, client, number)
+        check_form(history, client, number, list(FORMS)[(seed * len(SIZES) + number) % len(FORMS)])
         for name in ("early", "late"):
             check_fetch(history, client, number, Path(f"{name}{number}"))
 

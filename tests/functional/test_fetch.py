@@ -23,8 +23,6 @@ from facechain.media.dataset.registration_file import read_registration
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.portraits.recipe import CannotRegenerate
 from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient
-from facechain.node.client.auditing.batch_labels import check_labels
-from facechain.node.client.auditing.registered_batch import read_registered_batch
 from facechain.node.client.batch import batch_reader
 from facechain.node.maintenance.prune import KEEP_MIN, prune_store
 from support.chain import SUBMITTER
@@ -100,11 +98,8 @@ def table(folder):
 
 
 def labels(folder="batch"):
-    parts = read_registration(Path(folder)).parts
     with NodeClient() as node:
-        return check_labels(
-            Path(folder), node.ask(lambda api: read_registered_batch(api, parts, trusted=None))
-        )
+        return node.audit_batch(Path(folder), regenerate=False).labels
 
 
 def encoded(data, **options):
@@ -253,7 +248,7 @@ def test_image_that_the_seed_does_not_give_fails(register, capsys, monkeypatch):
 
 
 def test_portraits_are_missing_if_the_generator_cannot_run(register, capsys, monkeypatch):
-    def absent():
+    def absent(**_):
         raise CannotRegenerate("ONNX Runtime is not installed")
 
     monkeypatch.setattr("facechain.media.regeneration.load_portraits", absent)

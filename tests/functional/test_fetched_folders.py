@@ -1,16 +1,26 @@
-"""A fetched folder passes its audit, and a second fetch keeps what its user added."""
+"""A fetched folder passes its audit, a second fetch keeps what its user added, and its proof restores it."""
 
 import asyncio
 from pathlib import Path
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.dataset.table import read_metadata, write_metadata
-from facechain.node.client import AsyncNodeClient, CheckFailedError, NodeClient, verify_batch_proof
+from facechain.node.client import (
+    AsyncNodeClient,
+    CheckFailedError,
+    NodeClient,
+    RefusedError,
+    Result,
+    restore_batch,
+    verify_batch_proof,
+)
+from support.api_thread import ApiThread
 from support.chain import PRODUCER
 from support.portrait_batches import checkpoint, photograph, portrait, put, register
-from support.relay import relay
+from support.relay import refusal, relay
 
 BATCH, FACES = Path("batch"), Path("faces")
 
@@ -75,3 +85,120 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(keeper
     assert warning.endswith("the registered ones again: 00000000.png")
     assert list(read_metadata(FACES)) == rows
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
+
+
+def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothing(keeper, client):
+    batch = register(keeper, BATCH, 2)
+    client.fetch(batch.group, FACES)
+    digest = batch.records[1].pixel_hash
+    with ApiThread(keeper.genesis) as invented, NodeClient(invented.url) as other:
+        put(
+            invented,
+            Retract(target=register(invented, Path("copy"), 2).parts[0], record=1, reason="invented"),
+        )
+        invented.seal(30)
+        proof = other.ask(lambda api: api.evidence(digest, 0))
+
+    def lie(path, body):
+        if path == "/v1/evidence":
+            return refusal(404, "no-such-path")
+        return (
+            proof
+            if path == f"/v1/evidence/{digest.hex()}"
+            else body.replace(b'"withdrawn": []', b'"withdrawn": [1]')
+        )
+
+    async def ask(question):
+        async with relay(keeper.url, lie) as url, AsyncNodeClient(url) as liar:
+            return await question(liar)
+
+    assert (
+        asyncio.run(ask(lambda liar: liar.audit(digest.hex(), regenerate=False))).result is Result.UNVOUCHED
+    )
+    with pytest.raises(CheckFailedError, match="does not prove"):
+        asyncio.run(ask(lambda liar: liar.fetch(batch.group, FACES)))
+    (FACES / "images/00000001.png").unlink()
+    assert asyncio.run(ask(lambda liar: liar.audit_batch(FACES))).result is Result.NOT_FOUND
+
+
+def test_folder_with_only_litter_is_accepted(keeper, client):
+    (FACES / "lost+found").mkdir(parents=True)
+    (FACES / ".DS_Store").write_bytes(b"\0\0\0\1Bud1")
+    (FACES / ".env").write_text("mine")
+    batch = register(keeper, BATCH, 1)
+    with pytest.raises(RefusedError, match=r"since it has \.env"):
+        client.fetch(batch.group, FACES)
+    (FACES / ".env").unlink()
+    assert client.fetch(batch.group, FACES).is_complete
+
+
+def test_first_images_are_whole_people_and_pass_as_a_subset(keeper, client, capsys):
+    batch = register(keeper, BATCH, 6)
+    assert run(["fetch", batch.group.hex(), "--out", "faces", "--count", "3"]) == 0
+    out, err = capsys.readouterr()
+    assert "FETCHED: 4 of 6" in out
+    assert "audit faces --regenerate --subset" in err
+    assert "No checkpoint covers this batch yet" in err
+    assert [
+        run([command, "faces", *flag]) for command in ("audit", "verify") for flag in ([], ["--subset"])
+    ] == [1, 0, 1, 0]
+    assert client.fetch(batch.group, FACES, count=1).images == len(list(read_metadata(FACES))) == 4
+    assert client.fetch(batch.group, FACES).kept == 4
+    assert client.audit_batch(FACES).is_complete
+
+
+def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client, capsys, monkeypatch, silent):
+    batch = register(keeper, BATCH, 4, parts=2)
+    checkpoint(keeper)
+    client.fetch(batch.group, Path("before"))
+    put(keeper, Retract(target=batch.parts[1], record=1, reason="blurred"))
+    checkpoint(keeper)
+    assert not client.fetch(batch.group, FACES).awaits_checkpoint
+    monkeypatch.setenv("FACECHAIN_API", silent)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
+    network = keeper.genesis.network_id.hex()
+    restore = ["fetch", "--from", "faces/batch.fcproof", "--out", "restored"]
+    assert (run(restore), Path("restored").exists()) == (8, False)
+
+    def stop(_step, done, _total):
+        if done == 2:
+            raise InterruptedError
+
+    with pytest.raises(InterruptedError):
+        restore_batch(FACES / "batch.fcproof", Path("restored"), network=network, on_progress=stop)
+    capsys.readouterr()
+    assert run([*restore, "--trust-network", network]) == 0
+    out, err = capsys.readouterr()
+    assert "2 from an earlier run" in out
+    assert "nothing is known of withdrawals after" in err
+    assert contents(Path("restored")) == contents(FACES)
+    assert run(["verify", "restored", "--regenerate", "--trust-network", network]) == 0
+    out = capsys.readouterr().out
+    assert ("Proven:" in out, "Not known to be complete: 3 of the 4" in out, "\nComplete" in out) == (
+        True,
+        True,
+        False,
+    )
+    assert restore_batch(Path("before/batch.fcproof"), Path("restored"), network=network).withdrawn == (
+        "00000003",
+    )
+    assert (
+        "you should delete them: 00000003.png"
+        in restore_batch(FACES / "batch.fcproof", Path("before"), network=network).warnings[-1]
+    )
+
+
+def contents(folder):
+    return {path.relative_to(folder): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize(
+    "claims,why", [({"model": b"x" * 32}, "not the built-in"), ({"public": False}, "private")]
+)
+def test_only_public_portraits_are_restored(keeper, client, claims, why):
+    batch = register(keeper, BATCH, 1, **claims)
+    checkpoint(keeper)
+    proof = client.proof(client.audit_batch(batch.group, regenerate=False)).content
+    with pytest.raises(RefusedError, match=why):
+        restore_batch(proof, FACES, network=keeper.genesis.network_id.hex())
+    assert not FACES.exists()

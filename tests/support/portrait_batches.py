@@ -70,11 +70,13 @@ class Signed:
     clustering: bytes
 
 
-def register(node, folder, count=3, *, instead=None, keep_pixel_hash=False, parts=1, key=SUBMITTER, **claims):
+def register(
+    node, folder, count=3, *, first=0, instead=None, keep_pixel_hash=False, parts=1, key=SUBMITTER, **claims
+):
     """Register portraits and write their folder. `instead` has other files, by index."""
     files, records, looks = [], [], []
     (folder / "images").mkdir(parents=True)
-    for index in range(count):
+    for index in range(first, first + count):
         data = (instead or {}).get(index) or portrait(index)
         files.append(folder / f"images/{index:08d}.{'png' if data.startswith(b'PNG', 1) else 'jpg'}")
         files[-1].write_bytes(data)
@@ -96,7 +98,7 @@ def register(node, folder, count=3, *, instead=None, keep_pixel_hash=False, part
     model, clustering, *ids = _put_parts(node, payloads, group, key, **claims)
     rows = (
         {"file_name": f"images/{file.name}", **requested_columns(RECIPE.seed, index, RECIPE.options)}
-        for index, file in enumerate(files)
+        for index, file in enumerate(files, first)
     )
     (folder / "metadata.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
     named = FolderRegistration(

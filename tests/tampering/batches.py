@@ -5,6 +5,7 @@ Each function yields what was tried, and whether the auditor was fooled.
 
 import asyncio
 import json
+import shutil
 import tempfile
 from contextlib import suppress
 from dataclasses import replace
@@ -19,6 +20,7 @@ from facechain.node.client import (
     ClientError,
     Finding,
     NodeClient,
+    NotFoundError,
     Result,
     verify_batch_proof,
 )
@@ -26,17 +28,24 @@ from support.api_thread import ApiThread
 from support.chain import make_genesis
 from support.portrait_batches import RECIPE, checkpoint, photograph, put, register
 from support.relay import relay
+from support.smuggling import SMUGGLED, is_proven_whole
 from support.submitting import PAST_MS
 
 
 def attempts():
-    for kind in (_cheating_authors, _lying_nodes, _changed_proofs):
+    for kind in (_cheating_authors, _changed_folders, _lying_nodes, _changed_proofs):
         with (
             ApiThread(make_genesis(heartbeat_ms=0, time_ms=PAST_MS, version=2)) as node,
             tempfile.TemporaryDirectory() as folder,
             NodeClient(node.url, network=node.genesis.network_id.hex(), data_dir=Path(folder)) as client,
         ):
             yield from kind(node, client, Path(folder))
+
+
+def _has_proof(client, found):
+    with suppress(NotFoundError):
+        return bool(client.proof(found).content)
+    return False
 
 
 def _cheating_authors(node, client, root):
@@ -54,13 +63,24 @@ def _cheating_authors(node, client, root):
         yield f"{what}, file hash", client.audit(batch.records[1].file_hash.hex()).regenerated is True
         found = client.audit_batch(batch.folder)
         yield f"{what}, folder", found.result is not Result.FAILED
-        offline = verify_batch_proof(batch.folder, client.proof(found).content, regenerate=True)
+        yield f"{what}, proof of a failed audit", _has_proof(client, found)
+        yield f"{what}, proof of a failed image", _has_proof(client, client.audit(batch.files[1]))
+        proof = client.proof(client.audit_batch(batch.folder, regenerate=False)).content
+        offline = verify_batch_proof(batch.folder, proof, regenerate=True)
         yield f"{what}, offline", offline.result is not Result.FAILED
     honest = register(node, root / "honest")
     assert client.audit_batch(honest.folder).is_proven
     table = honest.folder / "metadata.jsonl"
     table.write_text(table.read_text().replace('"female"', '"male"'))
     yield "false labels", client.audit_batch(honest.folder).exit_code == 0
+
+
+def _changed_folders(node, client, root):
+    client.fetch(register(node, root / "batch", 2).group, honest := root / "honest")
+    assert is_proven_whole(client.audit_batch(honest))
+    for number, (what, change) in enumerate(SMUGGLED.items()):
+        change(folder := Path(shutil.copytree(honest, root / str(number))))
+        yield what, is_proven_whole(client.audit_batch(folder))
 
 
 def _through(node, change, question):
@@ -103,6 +123,9 @@ def _lying_nodes(node, client, root):
         found = _through(node, change, lambda liar: liar.audit_batch(subject))
         return found is not None and found.exit_code == 0
 
+    async def proof_of_honest(liar):
+        return await liar.proof(await liar.audit_batch(honest.folder, regenerate=False))
+
     def other_seed(_, body):
         return body.replace(RECIPE.seed, bytes(32))
 
@@ -124,14 +147,15 @@ def _lying_nodes(node, client, root):
         )
     kept = honest.files[3].rename(root / "kept")
     for state in ("withdrawn", "erased"):
-        yield (
-            f"a node calls a missing image {state}",
-            passes(honest.folder, _with_fields("/withdrawals", **{state: [3]})),
-        )
+        lie = _with_fields("/withdrawals", **{state: [3]})
+        yield f"a node calls a missing image {state}", passes(honest.folder, lie)
+        yield f"a node calls a missing image {state}, proof", _through(node, lie, proof_of_honest) is not None
     kept.rename(honest.files[3])
     put(node, Retract(target=honest.parts[0], record=3, reason="bad"))
     assert client.audit_batch(honest.folder, regenerate=False).result is Result.WITHDRAWN
-    yield "a node hides a withdrawal", passes(honest.folder, _with_fields("/withdrawals", withdrawn=[]))
+    lie = _with_fields("/withdrawals", withdrawn=[])
+    yield "a node hides a withdrawal", passes(honest.folder, lie)
+    yield "a node hides a withdrawal, proof", _through(node, lie, proof_of_honest) is not None
 
 
 def _changed_proofs(node, client, root):

@@ -1,49 +1,41 @@
-"""Audits a batch as a whole: its folder or its records, through a node or offline from a proof file.
+"""Audits a batch as a whole: its folder or its records, through a node or offline.
 
-The images are checked in the order of the records, a few at a time, and only counts and the names of bad images are
-kept. With a node, each image's own proof is verified too, because the node's list of withdrawals is only its word.
+The images are checked as they are read, a few at a time, and only counts and the names of bad images are kept. With
+a node, each image's own proof is verified too, because the node's list of withdrawals is only its word.
 """
 
 from __future__ import annotations
 
 import secrets
-from collections import Counter, defaultdict
-from collections.abc import AsyncGenerator, Callable
-from contextlib import AsyncExitStack, ExitStack, aclosing, nullcontext
+from collections import Counter, defaultdict, deque
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from contextlib import aclosing
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import islice
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
-from ....consensus.audit.judgement import Result, TrustAnchors, not_found
+from ....consensus.audit.judgement import Result, not_found
+from ....consensus.audit.model_terms import registered_terms
 from ....consensus.audit.revocation import Cause
-from ....consensus.base.errors import ConsensusError, DecodeError
-from ....media.files.file_sources import read_path
-from ....media.files.nested_archives import open_container
-from ...settings.data_dir import DataDir
-from ..base.asyncio_bridge import LoopThread, in_thread
-from ..base.errors import CheckFailedError, UsageError
-from ..batch.batch_rejection import BatchRejected
+from ....media.dataset.card_check import check_card
+from ....media.dataset.layout import IMAGES
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, ClientError
 from .audit import Audit
-from .batch_folder import IMAGES, FolderImage, FolderImages, find_folder_batch, is_fetched_part, is_misnamed
-from .batch_labels import check_labels
-from .batch_member_audit import is_file_of, is_proven_gone, member_audit, own_claim
+from .batch_folder import is_misnamed
+from .batch_matching import BatchMatcher, Match, Stray, moved
+from .batch_member_audit import is_proven_gone, member_audit, own_claim
 from .batch_result import BatchAudit, ImageProblem
 from .bulk_audit import GROUP_MAX, Audited, audit_each
-from .bulk_inputs import each_input
-from .header_chain import read_headers
+from .bulk_inputs import AuditInput
 from .regenerator import SAMPLE_IMAGES, RegenerationPolicy, Regenerator, map_ahead
-from .registered_batch import read_registered_batch
-from .registration_evidence import genesis_of
 from .reproduction import overruled
-from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....media.dataset.reader import Contents
     from ..base.low_level_client import NodeApi
-    from ..submitting.outbox import Outbox
-    from .batch_labels import LabelCheck
     from .image_reading import AuditedImage
     from .reproduction import Reproduction
     from .trust_store import TrustStore
@@ -64,111 +56,30 @@ class BatchAuditor:
     trusted: bytes | None
     keeper: TrustStore | None
     policy: RegenerationPolicy
+    subset: bool = False
+    """Whether images may be missing or moved."""
     on_image: Callable[[Audited], object] | None = None
     on_progress: Callable[[str, int, int], object] | None = None
 
-    async def audit(self, batch: RegisteredBatch, folder: Path | None) -> BatchAudit:
+    async def audit(self, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
         """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
-        with ExitStack() as stack:
-            files = labels = None
-            if folder is not None:
-                opening = open_container(folder, keep_broken=True, follow_links=True, error=BatchRejected)
-                files = await in_thread(lambda: FolderImages(folder, stack.enter_context(opening)))
-                labels = await in_thread(check_labels, folder, batch)
-            regenerator = stack.enter_context(Regenerator(self.client, self.policy))
-            return await _BatchCheck(self, batch, regenerator, files, labels).run()
-
-
-async def find_batch(
-    client: NodeApi,
-    subject: Path | bytes,
-    outbox: Outbox,
-    *,
-    trusted: bytes | None,
-    keeper: TrustStore | None,
-) -> RegisteredBatch:
-    """Read the batch that a folder, a part's id or a group's id means. Raise NotFoundError if there is none."""
-    if isinstance(subject, Path):
-        return await find_folder_batch(client, subject, trusted=trusted, keeper=keeper)
-    parts = await in_thread(outbox.parts_of, subject)
-    return await read_registered_batch(client, parts or subject, trusted=trusted, keeper=keeper)
-
-
-def verify_batch_proof(
-    folder: Path,
-    proof: Path | bytes,
-    *,
-    regenerate: bool | None = None,
-    network: Path | str | None = None,
-    headers: Path | None = None,
-    data_dir: Path | None = None,
-    on_image: Callable[[Audited], object] | None = None,
-    on_progress: Callable[[str, int, int], object] | None = None,
-) -> BatchAudit:
-    """Audit a batch folder without a node. The arguments are those of `verify_proof` and `NodeClient.audit_batch`.
-
-    Raises:
-        UsageError: a file is malformed.
-        CheckFailedError: the proof or the headers are invalid, or belong to another network.
-    """
-    directory = None if data_dir is None else DataDir(root=data_dir)
-    trusted = read_network(network, directory)
-    keeper = None if directory is None else trust_store(trusted, directory)
-    auditor = BatchAuditor(
-        client=None,
-        trusted=trusted,
-        keeper=keeper,
-        policy=RegenerationPolicy(regenerate=regenerate),
-        on_image=on_image,
-        on_progress=on_progress,
-    )
-    batch = _read_proof(folder, proof, trusted, keeper, headers)
-    thread = LoopThread(nullcontext())  # the caller's thread may run an event loop already
-    try:
-        return thread.run(auditor.audit(batch, folder))
-    finally:
-        thread.close()
-
-
-def _read_proof(
-    folder: Path, proof: Path | bytes, trusted: bytes | None, keeper: TrustStore | None, headers: Path | None
-) -> RegisteredBatch:
-    name = str(proof) if isinstance(proof, Path) else "proof"
-    try:
-        evidence = BatchEvidence.decode(
-            read_path(name, MAX_BATCH_PROOF_BYTES, BatchRejected) if isinstance(proof, Path) else proof
+        files = (
+            None
+            if folder is None
+            else await in_thread(lambda: BatchMatcher(folder, batch, subset=self.subset))
         )
-    except DecodeError as error:
-        raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
-    own = (
-        TrustAnchors(network_id=trusted)
-        if keeper is None
-        else keeper.own(genesis_of(evidence.parts[0].evidence))
-    )
-    if headers is not None:
-        own = replace(own, headers=read_headers(headers, trusted).client)
-    try:
-        batch = verify_batch(evidence, own)
-    except ConsensusError as error:
-        raise CheckFailedError(f"{name} is not valid: {error.message}") from error
-    if len(batch.parts) != batch.provenance.header.part_count and not is_fetched_part(folder, batch.id):
-        raise UsageError(
-            f"{name} proves only one of the batch's {batch.provenance.header.part_count} parts",
-            advice="save the proof with `facechain audit FOLDER --proof FILE`",
-        )
-    if keeper is not None:
-        keeper.remember(batch.seen)
-    return batch
+        with Regenerator(self.client, self.policy) as regenerator:
+            return await _BatchCheck(self, batch, regenerator, files).run()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Job:
     member: BatchMember
-    file: FolderImage | None
-    """The file in the image's place."""
-    asked: Audited | None
+    match: Match | None = None
+    """The image's file. None if it is absent, or if no folder is audited."""
+    is_drawn: bool = False
+    asked: Audited | None = None
     """The audit of the record's pixel hash, if there is a node."""
-    is_drawn: bool
 
 
 class _BatchCheck:
@@ -179,100 +90,149 @@ class _BatchCheck:
         auditor: BatchAuditor,
         batch: RegisteredBatch,
         regenerator: Regenerator,
-        files: FolderImages | None,
-        labels: LabelCheck | None,
+        files: BatchMatcher | None,
     ) -> None:
         self._auditor = auditor
         self._batch = batch
         self._regenerator = regenerator
         self._files = files
-        self._labels = labels
         self._counts: Counter[str] = Counter()
         self._not_tried: dict[str, None] = {}
+        self._further_data: dict[str, str] = {}
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
-        self._strays: list[FolderImage] = []
-        """The files that are not the image which their name promises."""
-        self._absent: dict[str, tuple[bytes, str | None]] = {}
-        """For each image that is not in its place, its pixel hash and the name of the file that is."""
 
     async def run(self) -> BatchAudit:
-        done, total = 0, len(self._batch)
-        async with aclosing(map_ahead(self._check, self._jobs())) as results:
-            async for item in results:
-                if item is not None:
-                    self._report(item)
-                done += 1
-                if self._auditor.on_progress is not None:
-                    self._auditor.on_progress("audit", done, total)
-        if self._files is not None:
-            for name in self._files.left_over():
-                self._strays.append(await in_thread(self._files.read_one, name))
-            self._report_strays()
+        await self._work_on(self._present(), self._check)
+        if self._files is None:
+            return self._result()
+        for stray in sorted(self._files.strays, key=lambda stray: stray.name):
+            self._report_stray(stray)
+        await self._work_on(self._absent(self._files), self._check_absent)
+        return await in_thread(self._with_files, self._result(), self._files)
+
+    def _result(self) -> BatchAudit:
+        counts = self._counts
         return BatchAudit(
             batch=self._batch,
-            folder=None if self._files is None else self._files.path,
+            folder=None,
             network_trusted=self._auditor.trusted is not None,
-            present=self._counts["present"],
-            excused=self._counts["excused"],
-            tried=self._counts["tried"],
-            reproduced=self._counts["reproduced"],
-            proven=self._counts["proven"],
+            present=counts["present"],
+            moved=counts["moved"],
+            excused=counts["excused"],
+            tried=counts["tried"],
+            reproduced=counts["reproduced"],
+            proven=counts["proven"],
             not_tried=tuple(self._not_tried),
             problems={
                 kind: tuple(sorted(self._problems[kind])) for kind in ImageProblem if kind in self._problems
             },
-            labels=self._labels,
-            hidden=() if self._files is None else self._files.hidden,
-            charts=() if self._files is None else self._files.charts,
-            is_misnamed=self._files is not None
-            and await in_thread(is_misnamed, self._files.path, self._batch),
-            withdrawals_proven=self._counts["withdrawals proven"] == total,
+            labels=None,
+            hidden=(),
+            charts=(),
+            is_misnamed=False,
+            withdrawals_proven=self._auditor.client is not None and not counts["withdrawals not proven"],
+            is_list_true=not counts["listed wrongly"],
+            is_subset=self._auditor.subset,
         )
 
-    async def _jobs(self) -> AsyncGenerator[_Job, None]:
-        auditor, batch = self._auditor, self._batch
+    def _with_files(self, found: BatchAudit, files: BatchMatcher) -> BatchAudit:
+        contents = files.contents
+        card = check_card(contents, [registered_terms(part.provenance) for part in self._batch.parts])
+        return replace(
+            found,
+            folder=contents.path,
+            labels=files.check_labels(),
+            card=card,
+            hidden=contents.hidden,
+            charts=tuple(contents.charts),
+            not_checked=contents.unchecked_files(card.loaded_anyway),
+            further_data=self._further_data | files.further_data,
+            is_misnamed=is_misnamed(contents, self._batch),
+        )
+
+    def _present(self) -> Iterator[_Job]:
         # Drawn from the files that are there, or an author could thin the sample out with withdrawn records.
-        stems = [item.stem for item in batch.images() if self._files is None or self._files.has(item.stem)]
+        stems = (
+            [member.stem for member in self._batch.images()]
+            if self._files is None
+            else list(self._files.places)
+        )
         sample = set(secrets.SystemRandom().sample(stems, min(len(stems), SAMPLE_IMAGES)))
-        del stems
-        async with AsyncExitStack() as stack:
-            audits, members = None, batch.images()
-            if auditor.client is not None:
-                hashes = each_input(
-                    item.hex() for part in batch.parts for item in part.records.pixel_hashes()
-                )
-                audits = audit_each(auditor.client, hashes, trusted=auditor.trusted, keeper=auditor.keeper)
-                stack.push_async_callback(audits.aclose)
-            while group := list(islice(members, GROUP_MAX)):
-                for member, file in zip(group, await in_thread(self._read_files, group), strict=True):
-                    asked = None if audits is None else await anext(audits)
-                    yield _Job(member=member, file=file, asked=asked, is_drawn=member.stem in sample)
-
-    def _read_files(self, group: list[BatchMember]) -> list[FolderImage | None]:
         if self._files is None:
-            return [None] * len(group)
-        names = [self._files.take(member.stem) for member in group]
-        files = self._files.read([name for name in names if name is not None])
-        return [None if name is None else files[name] for name in names]
+            yield from (
+                _Job(member=member, is_drawn=member.stem in sample) for member in self._batch.images()
+            )
+            return
+        others = 0
+        for match in self._files.matches():
+            is_drawn = match.member.stem in sample
+            if match.member.stem not in self._files.places:
+                # Their number is not known in advance. These are the images that reservoir sampling admits.
+                others += 1
+                is_drawn = secrets.randbelow(others) < SAMPLE_IMAGES
+            yield _Job(member=match.member, match=match, is_drawn=is_drawn)
 
-    async def _check(self, job: _Job) -> Audited | None:
-        """Return the result for an image that is in its place. Any other is noted for the end."""
-        member, record, asked = job.member, job.member.record, None if job.asked is None else job.asked.audit
-        name, image, claim = record.pixel_hash.hex(), None, own_claim(member, asked)
-        if claim is not None and claim.story is not None and claim.story.attested_keys is not None:
-            self._counts["withdrawals proven"] += 1
-        if self._files is not None:
-            file = job.file
-            if file is None or file.image is None or not is_file_of(file.image, record):
-                await self._note_absent(job, file)
-                return None
-            name, image = file.name, file.image
-        audit = member_audit(member, asked, image, is_trusted=self._auditor.trusted is not None)
+    def _absent(self, files: BatchMatcher) -> Iterator[_Job]:
+        """Yield the absent images. Of a subset, which may lack any, only those count that are said to be gone."""
+        for stem, member in files.members.items():
+            if stem not in files.found and (
+                not self._auditor.subset or member.is_withdrawn or member.is_erased
+            ):
+                yield _Job(member=member)
+
+    async def _work_on(
+        self, jobs: Iterator[_Job], check: Callable[[_Job], Awaitable[Audited | None]]
+    ) -> None:
+        files = self._files
+        total = len(self._batch) if files is None or not self._auditor.subset else len(files.contents)
+        async with aclosing(map_ahead(check, self._asked(jobs))) as results:
+            async for item in results:
+                if item is not None:
+                    self._report(item)
+                self._counts["done"] += 1
+                if self._auditor.on_progress is not None:
+                    self._auditor.on_progress("audit", min(self._counts["done"], total), total)
+
+    async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job, None]:
+        """Take the jobs in a thread, since that reads the files, and add the node's answer to each."""
+        auditor, waiting = self._auditor, deque[_Job]()
+        if auditor.client is None:
+            while group := await in_thread(lambda: list(islice(jobs, GROUP_MAX))):
+                for job in group:
+                    yield job
+            return
+
+        def hashes() -> Iterator[AuditInput]:
+            for job in jobs:
+                waiting.append(job)
+                yield AuditInput(name=job.member.stem, read=partial(bytes, job.member.record.pixel_hash))
+
+        audits = audit_each(auditor.client, hashes(), trusted=auditor.trusted, keeper=auditor.keeper)
+        async with aclosing(audits):
+            async for asked in audits:
+                yield replace(waiting.popleft(), asked=asked)
+
+    def _own_proof(self, job: _Job) -> Audit | None:
+        """Return the audit of a job's pixel hash, and count it if it cannot rule out a withdrawal."""
+        asked = None if job.asked is None else job.asked.audit
+        claim = own_claim(job.member, asked)
+        if claim is None or claim.story is None or claim.story.attested_keys is None:
+            self._counts["withdrawals not proven"] += 1
+        return asked
+
+    async def _check(self, job: _Job) -> Audited:
+        member, record, asked = job.member, job.member.record, self._own_proof(job)
+        name, image = (
+            (record.pixel_hash.hex(), None) if job.match is None else (job.match.name, job.match.image)
+        )
         if job.asked is not None and asked is None:
             self._note(ImageProblem.INVALID, name)
             return replace(job.asked, name=name, problem=ImageProblem.INVALID)
         if asked is not None and asked.result is Result.FAILED:
             audit = replace(asked, image=image)
+        else:
+            audit = member_audit(member, asked, image, is_trusted=self._auditor.trusted is not None)
+        self._counts["listed wrongly"] += audit.result is Result.WITHDRAWN and not member.is_withdrawn
         reproduction = await self._regenerator.check_record(
             await self._regenerator.open_part(member.part.provenance, member.part.seed),
             record,
@@ -280,93 +240,91 @@ class _BatchCheck:
             has_pixels=image is None or image.pixel_hash == record.pixel_hash,
             is_drawn=job.is_drawn,
         )
-        return self._conclude(name, member, audit, reproduction)
+        return self._conclude(name, job.match, audit, reproduction)
 
-    def _conclude(self, name: str, member: BatchMember, audit: Audit, found: Reproduction) -> Audited:
+    def _conclude(self, name: str, match: Match | None, audit: Audit, found: Reproduction) -> Audited:
+        is_moved, changed = (
+            match is not None and not match.is_in_place,
+            "" if match is None else match.changed,
+        )
         self._counts.update(
-            present=1,
+            present=int(not is_moved),
+            moved=int(is_moved),
             tried=int(found.regenerated is not None),
             reproduced=int(bool(found.regenerated)),
             proven=int(found.is_proven),
         )
         if found.regenerated is None:
             self._not_tried[found.text] = None
-        changed = None if self._labels is None else self._labels.changed.get(member.stem)
+        if found.further_data is not None:
+            self._further_data[name] = found.further_data
         applies = {
             ImageProblem.NOT_REPRODUCED: found.regenerated is False,
             ImageProblem.UNPROVEN: found.error is not None,
-            ImageProblem.RELABELLED: changed is not None,
+            ImageProblem.MISPLACED: is_moved and not self._auditor.subset,
+            ImageProblem.RELABELLED: bool(changed),
             _PROBLEMS.get(audit.result): True,
         }
         problems = [problem for problem in ImageProblem if applies.get(problem)]
         for problem in problems:
             self._note(problem, name)
-        if changed is not None and audit.result is not Result.FAILED:
-            audit = _with_problem(audit, ImageProblem.RELABELLED, f"its labels were changed: {changed}")
+        if match is not None and audit.result is not Result.FAILED:
+            if changed:
+                audit = with_problem(audit, Result.ALTERED, f"its labels were changed: {changed}")
+            if ImageProblem.MISPLACED in problems:
+                audit = with_problem(audit, Result.ALTERED, moved(match.member))
         return Audited(name=name, audit=audit.with_reproduction(found), problem=next(iter(problems), None))
 
-    async def _note_absent(self, job: _Job, instead: FolderImage | None) -> None:
-        if instead is not None:
-            self._strays.append(instead)
-        if await self._may_be_absent(job):
-            self._counts["excused"] += 1
-        else:
-            self._absent[job.member.stem] = (
-                job.member.record.pixel_hash,
-                None if instead is None else instead.name,
+    async def _check_absent(self, job: _Job) -> Audited | None:
+        """Excuse an image that was withdrawn or erased. A node must show the signed statement."""
+        member, client, asked = job.member, self._auditor.client, self._own_proof(job)
+        is_listed = member.is_withdrawn or member.is_erased
+        is_gone = (
+            is_listed if client is None else await is_proven_gone(client, member, asked, self._auditor.keeper)
+        )
+        self._counts.update({"excused": int(is_gone), "listed wrongly": int(is_listed and not is_gone)})
+        if is_gone or self._auditor.subset:
+            return None
+        if self._files is not None and (instead := self._files.places.get(member.stem)) is not None:
+            self._note(ImageProblem.MISSING, instead)  # that file has a line of its own
+            return None
+        name, text = f"{IMAGES}/{member.stem}.png", "this image of the batch is missing from the folder"
+        return self._problem(name, ImageProblem.MISSING, text, member.record.pixel_hash, None)
+
+    def _report_stray(self, stray: Stray) -> None:
+        if stray.image is not None:
+            self._report(
+                self._problem(stray.name, stray.problem, stray.text, stray.image.digest, stray.image)
             )
+        else:
+            self._note(stray.problem, stray.name)
+            self._report(undecoded(stray.name, stray.problem, stray.text, stray.error))
 
-    async def _may_be_absent(self, job: _Job) -> bool:
-        """Return whether an image was withdrawn or erased. A node must show the signed statement."""
-        client = self._auditor.client
-        if client is None or job.asked is None:
-            return job.member.is_withdrawn or job.member.is_erased
-        return await is_proven_gone(client, job.member, job.asked.audit, self._auditor.keeper)
-
-    def _report_strays(self) -> None:
-        """Report the files that are not in their places, and then the images that are nowhere in the folder."""
-        hashes = {file.image.pixel_hash for file in self._strays if file.image is not None}
-        members = self._batch.images() if hashes else ()
-        places = {item.record.pixel_hash: item.stem for item in members if item.record.pixel_hash in hashes}
-        for file in sorted(self._strays, key=lambda file: file.name):
-            if file.image is None:
-                self._note(ImageProblem.UNREADABLE, file.name)
-                self._report(
-                    Audited(name=file.name, audit=None, error=file.error, problem=ImageProblem.UNREADABLE)
-                )
-                continue
-            problem, text = ImageProblem.FOREIGN, "these pixels are not in the batch"
-            if (stem := places.get(file.image.digest)) is not None:
-                problem, text = ImageProblem.MISPLACED, f"this is the batch's image {stem} under another name"
-            self._report_problem(file.name, problem, text, file.image.digest, file.image)
-        for stem, (pixel_hash, instead) in sorted(self._absent.items()):
-            if pixel_hash in places:
-                continue
-            if instead is None:
-                text = "this image of the batch is missing from the folder"
-                self._report_problem(f"{IMAGES}{stem}.png", ImageProblem.MISSING, text, pixel_hash, None)
-            else:
-                self._note(ImageProblem.MISSING, instead)
-
-    def _report_problem(
+    def _problem(
         self, name: str, problem: ImageProblem, text: str, digest: bytes, image: AuditedImage | None
-    ) -> None:
+    ) -> Audited:
         is_trusted = self._auditor.trusted is not None
         audit = Audit(
             result=problem.result, digest=digest, image=image, network_trusted=is_trusted, claims=()
         )
         self._note(problem, name)
-        self._report(Audited(name=name, audit=_with_problem(audit, problem, text), problem=problem))
+        return Audited(name=name, audit=with_problem(audit, problem.result, text), problem=problem)
 
     def _note(self, problem: ImageProblem, name: str) -> None:
         self._problems[problem].append(name)
 
     def _report(self, item: Audited) -> None:
         if self._auditor.on_image is not None:
-            prefix = "" if self._files is None else f"{self._files.path}/"
+            prefix = "" if self._files is None else self._files.contents.subject_prefix
             self._auditor.on_image(replace(item, name=prefix + item.name))
 
 
-def _with_problem(audit: Audit, problem: ImageProblem, text: str) -> Audit:
-    judgement = overruled(audit.judgement or not_found(None, ()), problem.result, Cause.FOLDER_DIFFERS, text)
+def undecoded(name: str, problem: ImageProblem, text: str, error: ClientError | None) -> Audited:
+    """Return the result for a file that has no hashes: because of `error`, or because it is foreign."""
+    return Audited(name=name, audit=None, error=error or CheckFailedError(text), problem=problem)
+
+
+def with_problem(audit: Audit, result: Result, text: str) -> Audit:
+    """Return an image's audit with a worse result, which is due to the data set that it is in."""
+    judgement = overruled(audit.judgement or not_found(None, ()), result, Cause.FOLDER_DIFFERS, text)
     return replace(audit, result=judgement.result, judgement=judgement)

@@ -1,150 +1,223 @@
-"""Derives a batch's labels from the chain, and compares a folder's table with them and with the registered digest."""
+"""Derives an image's labels from the chain, and compares a data set's tables with them and with the registered digest."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+import json
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from pathlib import Path
+from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.model_terms import generation_details
 from ....consensus.image_records import NO_CLUSTER
 from ....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns
+from ....media.dataset.layout import HASHES_FILE
 from ....media.dataset.people import portrait_columns
-from ....media.dataset.table import CLUSTER, FILE_NAME, IMAGES, METADATA_FILE, image_stem, read_metadata
+from ....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
 from ....media.errors import ConfigError, FileRejected
 from ....media.files.image_finder import join_names
 from ....media.portraits.options import PortraitOptions
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....consensus.audit.extract_provenance import Provenance
+    from ....consensus.image_records import Record
+    from ....media.dataset.label_tables import LabelRow, LabelTable
+    from ....media.dataset.reader import Contents
 
 CHANGES_NAMED: Final = 5
 """How many changed rows `LabelCheck.problems` describes one by one."""
+READINGS_MAX: Final = 256
+"""CSV does not say whether a cell is a number or text. This many combinations are tried against a row's hash."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabelCheck:
-    """The result of comparing a folder's table with the chain."""
+    """The result of comparing a data set's tables with the chain."""
 
     checked: tuple[str, ...] = ()
     """The columns that were compared."""
     not_checked: tuple[str, ...] = ()
     """The columns about which the chain says nothing, such as those that a user added."""
     changed: Mapping[str, str] = field(default_factory=dict)
-    """What differs in each changed row, by the image's name without its suffix."""
+    """What differs in each changed row: by the image's name without its suffix or, outside a batch folder, its path."""
     problems: tuple[str, ...] = ()
-    """Sentences about all that is wrong with the table, the changed rows included."""
+    """Sentences about all that is wrong with the tables, the changed rows included."""
     is_missing: bool = False
-    """Whether the folder lacks its table, although the batch has registered labels."""
+    """Whether a batch folder has no table, although the batch has registered labels."""
+    not_compared: tuple[str, ...] = ()
+    """The tables of which some or all rows could not be tied to an image."""
 
 
-class ChainLabels:
-    """What the chain says about the labels of a batch."""
+class PartLabels:
+    """What the chain says about the labels of one part of a batch."""
 
-    def __init__(self, batch: RegisteredBatch) -> None:
-        self._portraits: dict[BatchPart, tuple[bytes, PortraitOptions, str]] = {}
-        for part in batch.parts:
-            details = generation_details(part.provenance)
-            if part.seed is not None:
-                with suppress(ConfigError):  # no portraits, or sampling rules that this release does not know
-                    options = PortraitOptions.from_details(details)
-                    self._portraits[part] = (part.seed, options, details.get("checkpoint_sha256", ""))
-        clustering = batch.provenance.stage(batch.provenance.header.clustering)
+    def __init__(self, provenance: Provenance, seed: bytes | None) -> None:
+        """`seed` is the part's verified public seed."""
+        details = generation_details(provenance)
+        self._portraits: tuple[bytes, PortraitOptions, str] | None = None
+        if seed is not None:
+            with suppress(ConfigError):  # no portraits, or sampling rules that this release does not know
+                self._portraits = (
+                    seed,
+                    PortraitOptions.from_details(details),
+                    details.get("checkpoint_sha256", ""),
+                )
+        clustering = provenance.stage(provenance.header.clustering)
         details = {} if clustering is None else dict(clustering.stage.details)
         self.digest = details.get(DIGEST_DETAIL)
         self.committed = committed_columns(details)
         """The columns that only the author has, and that `digest` covers."""
-        self.needs_table = bool(self._portraits) or self.digest is not None
-        """Whether the batch has more labels than clusters. Other folders may date from before there were tables."""
+        self.needs_table = self._portraits is not None or self.digest is not None
+        """Whether the part has more labels than clusters. Other folders may date from before there were tables."""
 
-    def of(self, image: BatchMember) -> dict[str, object]:
+    def of(self, record: Record) -> dict[str, object]:
         """Return those labels of an image that follow from the chain."""
-        record = image.record
         labels: dict[str, object] = {} if record.cluster == NO_CLUSTER else {CLUSTER: record.cluster}
-        if image.part in self._portraits:
-            seed, options, generator = self._portraits[image.part]
+        if self._portraits is not None:
+            seed, options, generator = self._portraits
             labels |= portrait_columns(seed, record.generator_index, options, generator)
         return labels
 
 
-def check_labels(folder: Path, batch: RegisteredBatch) -> LabelCheck:
-    """Compare a folder's `metadata.jsonl` with the chain. A column that is absent states nothing false."""
-    if not (folder / METADATA_FILE).exists():
-        return LabelCheck(is_missing=ChainLabels(batch).needs_table)
-    try:
-        columns = tuple({name: None for row in read_metadata(folder) for name in row if name != FILE_NAME})
-    except FileRejected as error:
-        return LabelCheck(problems=(error.message,))
-    comparison = _Comparison(batch, columns)
-    comparison.open_hashes(folder)
-    comparison.compare(read_metadata(folder), present={path.stem for path in (folder / IMAGES).glob("*")})
-    return LabelCheck(
-        checked=tuple(name for name in columns if name in comparison.checked),
-        not_checked=tuple(name for name in columns if name not in comparison.checked),
-        changed=comparison.changed,
-        problems=(*comparison.problems, *_describe(comparison.changed)),
-    )
+class ChainLabels:
+    """What the chain says about the labels of a batch; see `PartLabels`."""
+
+    def __init__(self, batch: RegisteredBatch) -> None:
+        self.parts = {part: PartLabels(part.provenance, part.seed) for part in batch.parts}
+        first = self.parts[batch.parts[0]]
+        self.digest, self.committed = first.digest, first.committed
+        self.needs_table = any(labels.needs_table for labels in self.parts.values())
+
+    def of(self, image: BatchMember) -> dict[str, object]:
+        """Return those labels of an image that follow from the chain."""
+        return self.parts[image.part].of(image.record)
 
 
-class _Comparison:
-    """Collects the findings about one table."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Fit:
+    """How the rows of an image compare with one of its registrations."""
 
-    def __init__(self, batch: RegisteredBatch, columns: Iterable[str]) -> None:
-        self._images = {image.stem: image for image in batch.images()}
-        self._chain = ChainLabels(batch)
-        self._columns = frozenset(columns)
-        self._hashes: LabelHashes | None = None
-        self.checked: set[str] = set()
+    differences: str
+    """What differs, or "" if nothing does."""
+    checked: frozenset[str]
+    obstacles: tuple[tuple[LabelTable, str], ...]
+    """A sentence on each table that has registered labels which could not be compared."""
+
+
+class LabelComparison:
+    """Compares the rows of a data set's images with their registrations, and collects the findings."""
+
+    def __init__(self, contents: Contents) -> None:
+        self._contents = contents
+        self._hashes: dict[str, LabelHashes | str] = {}
+        self._columns = {name: None for table in contents.tables.tables for name in table.columns}
+        self._checked: set[str] = set()
         self.changed: dict[str, str] = {}
-        self.problems: list[str] = []
+        self.has_rows = False
 
-    def open_hashes(self, folder: Path) -> None:
-        """Read the hashes of the author's labels. Deleting them, or one of their columns, must not hide a change."""
-        if self._chain.digest is None:
-            return
-        try:
-            hashes = LabelHashes.read(folder, self._chain.digest)
-        except FileRejected as error:
-            self._cannot_compare(self._chain.committed, error.message)
-            return
-        if removed := [name for name in hashes.columns if name not in self._columns]:
-            self._cannot_compare(hashes.columns, f"{METADATA_FILE} lacks {join_names(removed)}")
-        else:
-            self._hashes = hashes
-            self.checked.update(hashes.columns)
-
-    def _cannot_compare(self, columns: Iterable[str], reason: str) -> None:
-        if stated := [name for name in columns if name in self._columns]:
-            self.problems.append(f"the registered labels {join_names(stated)} cannot be compared: {reason}")
-
-    def compare(self, rows: Iterable[Mapping[str, object]], *, present: set[str]) -> None:
-        """Check that each of the `present` images has one row, and that each row has the registered labels."""
-        listed, foreign = set(), []
+    def compare(self, rows: Sequence[LabelRow], part: PartLabels, record: Record, stem: str) -> Fit:
+        """Compare an image's rows with a record. A column that a table lacks states nothing false."""
+        registered = part.of(record) if rows else {}
+        differences, checked, obstacles = [], set[str](), []
         for row in rows:
-            stem = image_stem(row)
-            if stem not in self._images:
-                foreign.append(f"{row[FILE_NAME]!s:.80}")
-            elif stem in listed:
-                self.changed[stem] = "it has more than one row"
-            elif differences := "; ".join(self._differences(row, self._images[stem])):
-                self.changed[stem] = differences
-            listed.add(stem)
-        self.changed |= dict.fromkeys(sorted(present.intersection(self._images) - listed), "it has no row")
-        if foreign:
-            self.problems.append(
-                f"{METADATA_FILE} lists files that are not in the batch: {join_names(foreign)}"
-            )
+            values, columns = row.values, row.table.columns
+            for name in filter(columns.__contains__, registered):
+                checked.add(name)
+                if not _is_same(values.get(name), registered[name]):
+                    differences.append(f"{name} is {values.get(name)!r:.40} instead of {registered[name]!r}")
+            hashes = None if part.digest is None else self._hashes_for(part.digest, row.table)
+            if isinstance(hashes, LabelHashes):
+                checked.update(hashes.columns)
+                if not _has_hash(hashes, stem, values, is_text=row.table.is_text):
+                    differences.append(
+                        f"a value among {join_names(hashes.columns)} is not the registered one"
+                    )
+            elif hashes is not None and (
+                stated := [name for name in self._committed(part) if name in columns]
+            ):
+                obstacles.append(
+                    (row.table, f"the registered labels {join_names(stated)} cannot be compared: {hashes}")
+                )
+        return Fit(
+            differences="; ".join(dict.fromkeys(differences)),
+            checked=frozenset(checked),
+            obstacles=tuple(obstacles),
+        )
 
-    def _differences(self, row: Mapping[str, object], image: BatchMember) -> Iterator[str]:
-        registered = self._chain.of(image)
-        self.checked.update(registered)
-        for name, value in registered.items():
-            if name in self._columns and row.get(name) != value:
-                yield f"{name} is {row.get(name)!r:.40} instead of {value!r}"
-        if self._hashes is not None and not self._hashes.matches(row):
-            yield f"a value among {join_names(self._hashes.columns)} is not the registered one"
+    def note(self, name: str, rows: Sequence[LabelRow], fit: Fit) -> None:
+        """Count the result of `compare` for the image `name`."""
+        self.has_rows |= bool(rows)
+        self._checked |= fit.checked
+        for row in rows:
+            self._columns |= row.table.columns
+        if fit.differences:
+            self.changed.setdefault(name, fit.differences)
+
+    def result(self, *, problems: Iterable[str], not_compared: Iterable[str], is_missing: bool) -> LabelCheck:
+        """Return all findings, with further ones of the caller."""
+        tables = self._contents.tables
+        leading_out = [
+            f"{table} leads `datasets` to {path:.200}, which is no image of this data set"
+            for table, path in tables.leading_out[:CHANGES_NAMED]
+        ]
+        return LabelCheck(
+            checked=tuple(name for name in self._columns if name in self._checked),
+            not_checked=tuple(name for name in self._columns if name not in self._checked),
+            changed=self.changed,
+            problems=(*problems, *leading_out, *_describe(self.changed)),
+            is_missing=is_missing,
+            not_compared=tuple(sorted({*not_compared, *tables.unusable})),
+        )
+
+    def _committed(self, part: PartLabels) -> Sequence[str]:
+        hashes = self._hashes.get(part.digest or "")
+        return hashes.columns if isinstance(hashes, LabelHashes) else part.committed
+
+    def _hashes_for(self, digest: str, table: LabelTable) -> LabelHashes | str:
+        """Return the hashes of the author's labels, or why they cannot be compared with a table."""
+        if digest not in self._hashes:
+            self._hashes[digest] = self._read_hashes(digest)
+        hashes = self._hashes[digest]
+        if isinstance(hashes, LabelHashes) and (
+            removed := [name for name in hashes.columns if name not in table.columns]
+        ):
+            return f"{table.name} lacks {join_names(removed)}"
+        return hashes
+
+    def _read_hashes(self, digest: str) -> LabelHashes | str:
+        reason = f"{HASHES_FILE} is missing"
+        for name in self._contents.names:
+            if posixpath.basename(name) == HASHES_FILE:
+                try:
+                    return LabelHashes.parse(self._contents.read_text(name, TABLE_BYTES_MAX) or "", digest)
+                except FileRejected as error:
+                    reason = error.message
+        return reason
+
+
+def _is_same(stated: object, registered: object) -> bool:
+    """Return whether a label is the registered one, which a table may have saved as text."""
+    if isinstance(stated, str) and stated != registered:
+        return stated.strip().casefold() in {str(registered).casefold(), f"{registered}.0"}
+    return stated == registered and not isinstance(stated, bool)
+
+
+def _has_hash(hashes: LabelHashes, stem: str, values: Mapping[str, object], *, is_text: bool) -> bool:
+    choices = [_readings(values.get(name)) if is_text else [values.get(name)] for name in hashes.columns]
+    with suppress(TypeError):  # Parquet has types that JSON lacks
+        return any(hashes.matches(stem, row) for row in islice(product(*choices), READINGS_MAX))
+    return False
+
+
+def _readings(cell: object) -> list[object]:
+    """Return the values for which a cell of a CSV file may stand."""
+    try:
+        return [json.loads(str(cell).lower() or "null") if cell is not None else None, cell]
+    except (ValueError, RecursionError):
+        return [cell]
 
 
 def _describe(changed: Mapping[str, str]) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from ....consensus.audit.batch_evidence import RegisteredBatch
+    from ....media.dataset.card_check import CardCheck
     from ..base.errors import ExitCode
     from .batch_labels import LabelCheck
 
@@ -25,12 +26,12 @@ class ImageProblem(StrEnum):
     INVALID = "invalid"
     """The node's evidence for this image fails a check."""
     FOREIGN = "foreign"
-    """The file is no image of this batch, even if it is registered elsewhere."""
+    """The file is no image of this batch, even if it is registered elsewhere. In `images/`, any unknown file is."""
     UNREADABLE = "unreadable"
     UNPROVEN = "unproven"
     """Generating it again was required, and could not be tried."""
     MISPLACED = "misplaced"
-    """The file has an image of the batch under another name, so the labels of that name are not its own."""
+    """The file has an image of the batch under another name, or in another folder."""
     RELABELLED = "relabelled"
     WITHDRAWN = "withdrawn"
     DISPUTED = "disputed"
@@ -76,13 +77,25 @@ class BatchAudit:
     labels: LabelCheck | None
     """The columns of the folder's table that were `checked` and `not_checked`, its `problems`, and whether it `is_missing`."""
     hidden: tuple[str, ...]
-    """The folder's hidden files and folders that were left out. Those in `images/` were searched for images."""
+    """The folder's hidden and system files and folders in which no image was found."""
     charts: tuple[str, ...]
-    """The files that were left out because they have the names of the charts of `produce`."""
+    """The images of a produced folder that were not checked, because they have the names of its charts."""
     is_misnamed: bool
     """Whether the folder's registration file names another batch, network or author than the audited ones."""
     withdrawals_proven: bool
     """False if it rests on the node's word which single images were withdrawn."""
+    moved: int = 0
+    """How many of the batch's images are in the folder, but not in their places."""
+    not_checked: tuple[str, ...] = ()
+    """The `charts`, and the files that are neither images nor known to be harmless. No result covers them."""
+    further_data: Mapping[str, str] = field(default_factory=dict)
+    """What files hold besides their image, by their paths. Such a file is not proven."""
+    card: CardCheck | None = None
+    """The `problems` of the folder's card, and its `changed_terms`."""
+    is_subset: bool = False
+    """Whether images were allowed to be missing or moved."""
+    is_list_true: bool = True
+    """False if the proofs of single images contradict the node's list of withdrawn and erased images."""
 
     @property
     def registered(self) -> int:
@@ -93,9 +106,9 @@ class BatchAudit:
     def result(self) -> Result:
         """The most serious result of the batch, its labels and its images."""
         found = {self.batch.result, *(problem.result for problem in self.problems)}
-        if self.labels is not None and self.labels.problems:
+        if self._is_described_falsely:
             found.add(Result.ALTERED)
-        if self.labels is not None and self.labels.is_missing:
+        if self.labels is not None and self.labels.is_missing and not self.is_subset:
             found.add(Result.NOT_FOUND)
         return next((item.result for item in ImageProblem if item.result in found), self.batch.result)
 
@@ -106,5 +119,36 @@ class BatchAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image that is not `excused` is proven to be no photograph."""
-        return self.result is Result.VERIFIED and 0 < self.proven == self.registered - self.excused
+        """Whether the audit passed, and every image that is there is proven to be no photograph."""
+        return self.result is Result.VERIFIED and self.are_contents_proven
+
+    @property
+    def are_contents_proven(self) -> bool:
+        """Whether every image that is there is proven and has its registered labels, wherever it is."""
+        faults = self.problems.keys() - {ImageProblem.MISSING, ImageProblem.MISPLACED}
+        if (
+            faults
+            or self.further_data
+            or self._is_described_falsely
+            or self.batch.result is not Result.VERIFIED
+        ):
+            return False
+        return 0 < self.proven == self.present + self.moved
+
+    @property
+    def missing(self) -> int:
+        """How many of the batch's images are nowhere in the folder, although they are not `excused`."""
+        invalid = len(self.problems.get(ImageProblem.INVALID, ()))
+        return max(0, self.registered - self.present - self.moved - self.excused - invalid)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every image is there, except for those that signed statements show to be withdrawn or erased."""
+        return not self.missing and (self.withdrawals_proven or not self.excused)
+
+    @property
+    def _is_described_falsely(self) -> bool:
+        return bool(
+            (self.labels is not None and self.labels.problems)
+            or (self.card is not None and self.card.problems)
+        )

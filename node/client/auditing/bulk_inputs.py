@@ -16,7 +16,7 @@ from ..base.errors import UsageError
 from ..base.hash_parsing import HASH_DIGITS, parse_hash
 from ..batch.batch_rejection import BatchRejected
 from ..submitting.withdrawal_targets import WithdrawalTarget
-from .image_reading import read_image, read_image_file
+from .image_reading import AuditedImage, read_image, read_image_file
 
 AuditSource: TypeAlias = Path | bytes | str
 """An input of an audit: the path of a file, folder or zip archive, an image's bytes, or a hash in hex."""
@@ -35,8 +35,8 @@ class AuditInput:
 
     name: str
     """The name shown for this input: a file's full path, or a hash. Raw image bytes are called "image N"."""
-    read: Callable[[], ImageFile | bytes]
-    """A blocking function that returns the image file or the parsed hash, or raises UsageError."""
+    read: Callable[[], ImageFile | AuditedImage | bytes]
+    """A blocking function that returns the image, decoded or not, or the parsed hash. It may raise ClientError."""
 
 
 def each_input(

@@ -16,10 +16,11 @@ from .reproduction import REFUTED
 from .trust_store import read_network, trust_store
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import RegisteredBatch
     from ....consensus.audit.verify_absence import JudgedAbsence
     from ..base.low_level_client import NodeApi
     from .audit import Audit
+    from .batch_result import BatchAudit
+    from .data_set_result import DataSetAudit
     from .trust_store import TrustStore
 
 
@@ -68,19 +69,32 @@ async def fetch_proof(
     return Proof(content=content, absence=absence)
 
 
-async def fetch_batch_proof(
-    client: NodeApi, batch: RegisteredBatch, *, trusted: bytes | None, keeper: TrustStore | None
-) -> Proof:
-    """Fetch the proof file of a whole batch, if possible one that verifies with only the genesis file."""
-    from .registered_batch import read_registered_batch
+async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -> Proof:
+    """Fetch the proof file of the batch that was audited. Raise NoProof if that file would pass what the audit failed."""
+    from .batch_result import BatchAudit, ImageProblem
+    from .registered_batch import portable_evidence
 
-    parts = [part.id for part in batch.parts]
-    evidence = (
-        await read_registered_batch(client, parts, trusted=trusted, keeper=keeper, portable=True)
-    ).evidence
-    return Proof(
-        content=evidence.encode(), awaits_checkpoint=not all(part.evidence.links for part in evidence.parts)
-    )
+    audits, loose = ((found,), None) if isinstance(found, BatchAudit) else (found.batches, found.loose)
+    batches = [
+        *(audit.batch for audit in audits),
+        *(() if loose is None else (share.batch for share in loose.shares)),
+    ]
+    if len(batches) != 1 or (loose is not None and loose.unnamed_parts):
+        raise NoProof("a proof file holds one registered batch; save one for each batch, by its id")
+    problems = {
+        *(name for audit in audits for name in audit.problems),
+        *(() if loose is None else loose.failures),
+    }
+    if unseen := problems & {ImageProblem.NOT_REPRODUCED, ImageProblem.INVALID, ImageProblem.UNPROVEN}:
+        raise NoProof(
+            f"the audit failed, and a proof file cannot show that images are {' or '.join(sorted(unseen))}"
+        )
+    if not all(audit.is_list_true for audit in audits):
+        raise NoProof(
+            "the node's list of withdrawn and erased images is wrong or was changed meanwhile; try again"
+        )
+    evidence = await portable_evidence(client, batches[0])
+    return Proof(content=evidence.encode(), awaits_checkpoint=not evidence.is_final)
 
 
 def verify_proof(

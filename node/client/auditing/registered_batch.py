@@ -6,17 +6,20 @@ This module decides what to request. The checks are in `consensus.audit.batch_ev
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_evidence import (
     MAX_PARTS,
     BatchEvidence,
+    BatchPart,
     PartEvidence,
     RegisteredBatch,
     verify_batch,
 )
+from ....consensus.audit.combine_registrations import result_of
 from ....consensus.audit.judgement import Result, TrustAnchors
 from ....consensus.audit.proof_file_format import Evidence
 from ....consensus.base.errors import ConsensusError, ProofError
@@ -30,6 +33,7 @@ from .registration_evidence import TIP_TRIES, anchors_cover, genesis_of
 if TYPE_CHECKING:
     from ....consensus.image_records import Records
     from ..base.low_level_client import NodeApi
+    from ..submitting.outbox import Outbox
     from .trust_store import TrustStore
 
 IMAGES_TRIED: Final = 8
@@ -66,13 +70,11 @@ async def read_registered_batch(
     trusted: bytes | None,
     keeper: TrustStore | None = None,
     whole: bool = False,
-    portable: bool = False,
 ) -> RegisteredBatch:
     """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
 
-    A part's id means that part alone, unless `whole` is set. With `portable`, the evidence leads to a checkpoint if
-    one covers the batch, so that others can verify it with only the genesis file. The caller must look at the
-    batch's `result`, which says whether its chain is the trusted one and whether it was withdrawn.
+    A part's id means that part alone, unless `whole` is set. The caller must look at the batch's `result`, which says
+    whether its chain is the trusted one and whether it was withdrawn.
 
     Raises:
         NotFoundError: no such batch is on the node's chain.
@@ -86,10 +88,8 @@ async def read_registered_batch(
         parts = [await _list_part(client, part) for part in ids]
         evidence, own = await _evidence_at_tip(client, parts, trusted, keeper)
         found = await in_thread(verify_batch, evidence, own)
-        if portable or (found.result is Result.UNVOUCHED and trusted is not None):
-            linked = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
-            if found.result in {linked.result, Result.UNVOUCHED}:
-                found = linked
+        if found.result is Result.UNVOUCHED and trusted is not None:
+            found = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
         if isinstance(batch, bytes):
             _check_requested(found, batch, whole=whole)
     except ConsensusError as error:
@@ -99,6 +99,38 @@ async def read_registered_batch(
     if keeper is not None:
         await in_thread(keeper.remember, found.seen)
     return found
+
+
+async def portable_evidence(client: NodeApi, batch: RegisteredBatch) -> BatchEvidence:
+    """Return evidence of a verified batch that leads to a checkpoint, so that others need only the genesis file.
+
+    Return the batch's own evidence if no checkpoint covers the batch and its present status yet.
+    """
+    parts = []
+    with suppress(NotFoundError, ValueError, ConsensusError):
+        for part, evidence in zip(batch.parts, batch.evidence.parts, strict=True):
+            pixel_hash = part.provenance.record.pixel_hash
+            number = [item.batch for item in await client.registrations(pixel_hash)].index(part.id)
+            parts.append(
+                replace(evidence, evidence=Evidence.decode(await client.linked_evidence(pixel_hash, number)))
+            )
+        own = TrustAnchors(network_id=batch.provenance.network_id)
+        linked = await in_thread(verify_batch, BatchEvidence(parts=tuple(parts)), own)
+        if linked.evidence.is_final and list(map(_status, linked.parts)) == list(map(_status, batch.parts)):
+            return linked.evidence
+    return batch.evidence
+
+
+def _status(part: BatchPart) -> tuple[bytes, Result, frozenset[int]]:
+    return part.id, result_of(part.claim.reasons), part.withdrawn
+
+
+async def find_batch(
+    client: NodeApi, batch: bytes, outbox: Outbox, *, trusted: bytes | None, keeper: TrustStore | None
+) -> RegisteredBatch:
+    """Read the batch that the id of a part or a group means. A group in `outbox` means the parts that it sent."""
+    parts = await in_thread(outbox.parts_of, batch)
+    return await read_registered_batch(client, parts or batch, trusted=trusted, keeper=keeper)
 
 
 async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[bytes, ...]:

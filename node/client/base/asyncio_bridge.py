@@ -8,7 +8,7 @@ import threading
 import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, Generic, ParamSpec, TypeVar
 
 ArgumentsP = ParamSpec("ArgumentsP")
@@ -30,6 +30,15 @@ async def in_thread(
         if not work.cancelled():
             work.exception()  # avoids "exception was never retrieved"
         raise
+
+
+def run_offline(work: Coroutine[Any, Any, ResultT]) -> ResultT:
+    """Run a coroutine that needs no client in a thread of its own, since the caller's may run an event loop already."""
+    thread = LoopThread(nullcontext())
+    try:
+        return thread.run(work)
+    finally:
+        thread.close()
 
 
 class LoopThread:

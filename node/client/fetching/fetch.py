@@ -1,24 +1,35 @@
-"""Fetches a published batch: verifies its registration, gathers its images, and writes its table and card."""
+"""Makes a published batch a data set in a folder: through a node, or from the batch's proof file alone.
+
+Both verify the registration, gather the images, and write the table, the card and the proof file.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ....consensus.audit.batch_evidence import BatchEvidence
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import UNVOUCHED_TEXT
 from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.table import IMAGES
+from ....media.dataset.layout import IMAGES, PROOF_FILE
+from ....media.dataset.people import PERSON
 from ....media.errors import FileRejected
+from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
-from ....media.portraits.recipe import names_portraits
+from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
+from ...settings.data_dir import DataDir
 from ..auditing.audit import audit_hash
+from ..auditing.batch_labels import ChainLabels
 from ..auditing.batch_member_audit import is_proven_gone
-from ..auditing.registered_batch import read_registered_batch
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ExitCode, RefusedError, UsageError
+from ..auditing.batch_proof_files import ProofReader
+from ..auditing.registered_batch import portable_evidence, read_registered_batch
+from ..auditing.trust_store import read_network, trust_store
+from ..base.asyncio_bridge import in_thread, run_offline
+from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
 from .data_set_files import claim_folder, registration_of, write_data_set
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
@@ -44,27 +55,134 @@ class BatchWithdrawn(RefusedError):
 
 
 async def fetch_batch(
-    client: NodeApi, batch_id: bytes, folder: Path, *, keeper: TrustStore | None, on_progress: Progress
+    client: NodeApi,
+    batch_id: bytes,
+    folder: Path,
+    *,
+    keeper: TrustStore | None,
+    on_progress: Progress,
+    count: int | None = None,
 ) -> FetchedBatch:
     """Fetch a batch into `folder`; see `AsyncNodeClient.fetch`. `keeper` is the store of the trusted network."""
     trusted = None if keeper is None else keeper.network_id
     batch = await read_registered_batch(client, batch_id, trusted=trusted, keeper=keeper)
     _check_available(batch)
-    images, registration = await in_thread(lambda: list(batch.images())), registration_of(batch)
+    return await _fill(folder, batch, client, keeper, count=count, on_progress=on_progress)
+
+
+def restore_batch(
+    proof: Path | bytes,
+    folder: Path,
+    *,
+    count: int | None = None,
+    network: Path | str | None = None,
+    headers: Path | None = None,
+    data_dir: Path | None = None,
+    on_progress: Progress = lambda _step, _done, _total: None,
+) -> FetchedBatch:
+    """Generate a public batch of portraits again from its proof file, as a data set, without a node.
+
+    Images that the file lists as withdrawn or erased are left out. It knows nothing of later withdrawals. The
+    arguments are those of `NodeClient.fetch` and `verify_proof`.
+
+    Raises:
+        UsageError: the file is malformed.
+        CheckFailedError: the proof is invalid, or you have no trust anchor for it.
+        RefusedError: the batch cannot be generated again or is withdrawn, or the folder holds other files.
+    """
+    directory = None if data_dir is None else DataDir(root=data_dir)
+    trusted = read_network(network, directory)
+    keeper = None if directory is None else trust_store(trusted, directory)
+    reader = ProofReader(trusted=trusted, keeper=keeper, headers=headers)
+    batch = reader.read_one(proof)
+    _check_available(batch, is_offline=True)
+    try:
+        for part in batch.parts:
+            portrait_recipe(part.provenance, part.seed)
+    except CannotRegenerate as error:
+        raise RefusedError(
+            f"batch {batch.id.hex()} cannot be made from its proof: {error.message}",
+            advice="fetch it from a node",
+        ) from error
+    batch = _with_known_withdrawals(batch, Path(folder), reader)
+    return run_offline(_fill(Path(folder), batch, None, keeper, count=count, on_progress=on_progress))
+
+
+def _with_known_withdrawals(batch: RegisteredBatch, folder: Path, reader: ProofReader) -> RegisteredBatch:
+    """Add what the proof in a folder lists as gone, so that an older proof brings no withdrawn image back."""
+    try:
+        earlier = reader.read_one(folder / PROOF_FILE)
+    except ClientError:
+        return batch
+    if [part.id for part in earlier.parts] != [part.id for part in batch.parts]:
+        return batch
+    parts = tuple(
+        replace(
+            evidence, withdrawn=evidence.withdrawn | known.withdrawn, erased=evidence.erased | known.erased
+        )
+        for evidence, known in zip(batch.evidence.parts, earlier.parts, strict=True)
+    )
+    return reader.read_one(BatchEvidence(parts=parts).encode())
+
+
+async def _fill(
+    folder: Path,
+    batch: RegisteredBatch,
+    client: NodeApi | None,
+    keeper: TrustStore | None,
+    *,
+    count: int | None,
+    on_progress: Progress,
+) -> FetchedBatch:
+    if count is not None and count < 1:
+        raise UsageError(f"the number of images must be at least 1, not {count}")
+    images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
     try:
-        await in_thread(claim_folder, folder, registration)
+        await in_thread(claim_folder, folder, registration_of(batch))
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
+        if count is not None:
+            first = _whole_people(batch, wanted, count)
+            wanted = [image for at, image in enumerate(wanted) if at < first or image.stem in files.earlier]
         for stem in sorted(gone.keys() & files.earlier.keys()):
-            await _confirm_gone(client, gone[stem], keeper)
-            await in_thread(files.remove, gone[stem])
+            if client is None:
+                files.undeleted += files.earlier[stem]
+            else:
+                await _confirm_gone(client, gone[stem], keeper)
+                await in_thread(files.remove, gone[stem])
+        evidence = batch.evidence if client is None else await portable_evidence(client, batch)
+        await in_thread(lambda: write_file(folder / PROOF_FILE, evidence.encode()))
         obstacles = await gather_images(client, wanted, files)
-        labels, missing_labels = await in_thread(write_data_set, folder, batch, wanted, files.saved)
+        labels = await in_thread(write_data_set, folder, batch, wanted, files.saved)
     except FileRejected as error:
         raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
+    found = _result(folder, batch, files, wanted=wanted, gone=gone, labels=labels, obstacles=obstacles)
+    return replace(found, awaits_checkpoint=not evidence.is_final)
+
+
+def _whole_people(batch: RegisteredBatch, images: Sequence[BatchMember], count: int) -> int:
+    """Return `count`, increased so that the first that many images end with the last image of a person."""
+    labels = ChainLabels(batch)
+    person = labels.of(images[count - 1]).get(PERSON) if count < len(images) else None
+    while person is not None and count < len(images) and labels.of(images[count]).get(PERSON) == person:
+        count += 1
+    return count
+
+
+def _result(
+    folder: Path,
+    batch: RegisteredBatch,
+    files: ImageFiles,
+    *,
+    wanted: Sequence[BatchMember],
+    gone: Mapping[str, BatchMember],
+    labels: tuple[tuple[str, ...], tuple[str, ...]],
+    obstacles: Sequence[str],
+) -> FetchedBatch:
+    registration, (derived, missing_labels) = registration_of(batch), labels
     model, missing = batch.provenance.model, [image.stem for image in files.lacking(wanted)]
     forged = {
         stem: "the node sent another file than the registered one"
@@ -91,18 +209,19 @@ async def fetch_batch(
         erased=tuple(stem for stem, image in gone.items() if not image.is_withdrawn),
         missing=tuple(stem for stem in missing if stem not in forged),
         failed=dict(sorted((files.failed | forged).items())),
-        labels=labels,
+        labels=derived,
         missing_labels=missing_labels,
         warnings=tuple(_warnings(batch, files, obstacles)),
+        not_requested=len(batch) - len(gone) - len(wanted),
     )
 
 
-def _check_available(batch: RegisteredBatch) -> None:
+def _check_available(batch: RegisteredBatch, *, is_offline: bool = False) -> None:
+    advice = "name the network's genesis file or id with --trust-network; if you did, ask another node"
     for reason in batch.reasons:
         if reason.cause is Cause.UNVOUCHED:
             raise NoTrustAnchor(
-                f"{UNVOUCHED_TEXT}: {reason.text}",
-                advice="name the network's genesis file or id with --trust-network; if you did, ask another node",
+                f"{UNVOUCHED_TEXT}: {reason.text}", advice=reason.remedy if is_offline else advice
             )
     for part in batch.parts:
         if (publication := part.provenance.publication) is not Publication.PUBLISHED:
@@ -140,6 +259,10 @@ def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str
         (files.rejected, "the node sent wrong files, which were discarded"),
         (files.replaced, "these files were changed or damaged, and are now the registered ones again"),
         (files.deleted, "these images were withdrawn or erased, and are now deleted from the folder"),
+        (
+            files.undeleted,
+            "the proof file lists these images as withdrawn or erased, so you should delete them",
+        ),
         (
             files.spared,
             "these files are named after withdrawn or erased images, but differ and were not deleted",

@@ -74,6 +74,8 @@ class ImageFiles:
         """The images for which the node sent another file than the registered one."""
         self.replaced: list[str] = []
         self.deleted: list[str] = []
+        self.undeleted: list[str] = []
+        """The files of images that only an unsigned list calls withdrawn or erased."""
         self.spared: list[str] = []
         """The files that have the name of a withdrawn or erased image, but other pixels."""
 

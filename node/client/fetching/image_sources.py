@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from ....media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
 from ....media.pixels.png_encoding import encode_png
 from ....media.portraits.recipe import CannotRegenerate, PortraitRecipe, names_portraits, portrait_recipe
+from ....media.system.resources import usable_cores
 from ..base.asyncio_bridge import in_thread
 from ..base.node_requests import NodeBusy
 
@@ -27,22 +28,33 @@ if TYPE_CHECKING:
 
 IMAGES_PER_STEP: Final = 64
 """The images of one request or one call in a thread. A stop waits for the steps that have begun."""
+GENERATED_PER_STEP: Final = 16
+"""The portraits that a core generates, encodes and saves in one step."""
 STEPS_AT_ONCE: Final = 4
 SINGLE_REQUESTS_AT_ONCE: Final = 8
 
 
-async def gather_images(client: NodeApi, images: Sequence[BatchMember], files: ImageFiles) -> list[str]:
-    """Get as many of the images as possible into `files`. Return the reasons why portraits could not be generated."""
+async def gather_images(
+    client: NodeApi | None, images: Sequence[BatchMember], files: ImageFiles
+) -> list[str]:
+    """Get as many of the images as possible into `files`. Return the reasons why portraits could not be generated.
+
+    Without a `client`, nothing is downloaded.
+    """
     earlier = [image for image in images if image.stem in files.earlier]
     await _in_parallel(lambda step: in_thread(files.keep, step), _steps(earlier), STEPS_AT_ONCE)
-    await _in_parallel(partial(_download_held, client, files), _steps(files.lacking(images)), STEPS_AT_ONCE)
+    if client is not None:
+        await _in_parallel(
+            partial(_download_held, client, files), _steps(files.lacking(images)), STEPS_AT_ONCE
+        )
     obstacles = []
     for part, members in groupby(files.lacking(images), key=lambda image: image.part):
         lacking = list(members)
         try:
             await _generate_lacking(client, files, portrait_recipe(part.provenance, part.seed), lacking)
         except CannotRegenerate as error:
-            await _download_from_peers(client, files, lacking)
+            if client is not None:
+                await _download_from_peers(client, files, lacking)
             if names_portraits(part.provenance) and files.lacking(lacking):
                 obstacles.append(str(error))
     return list(dict.fromkeys(obstacles))
@@ -78,25 +90,25 @@ async def _download_from_peers(client: NodeApi, files: ImageFiles, images: Seque
 
 
 async def _generate_lacking(
-    client: NodeApi, files: ImageFiles, recipe: PortraitRecipe, images: Sequence[BatchMember]
+    client: NodeApi | None, files: ImageFiles, recipe: PortraitRecipe, images: Sequence[BatchMember]
 ) -> None:
-    from ....media.regeneration import render_portraits
+    from ....media.regeneration import render_portrait_group
 
     def render(step: Sequence[BatchMember]) -> list[tuple[bytes, bytes]]:
-        return list(
-            render_portraits(recipe, (image.record.generator_index for image in step), _hash_and_encode)
-        )
+        indices = [image.record.generator_index for image in step]
+        return list(map(_hash_and_encode, render_portrait_group(recipe, indices)))
 
     def generate(step: Sequence[BatchMember]) -> None:
         for image, result in zip(step, render(step), strict=True):
             files.add_generated(image, *result)
 
-    ((_, trial),) = await in_thread(render, images[:1])
-    if file_hash(trial) != images[0].record.file_hash:
-        with suppress(NodeBusy):
-            await _download_from_peers(client, files, images)
-    for step in _steps(files.lacking(images)):
-        await in_thread(generate, step)
+    if client is not None:
+        ((_, trial),) = await in_thread(render, images[:1])
+        if file_hash(trial) != images[0].record.file_hash:
+            with suppress(NodeBusy):
+                await _download_from_peers(client, files, images)
+    steps = _steps(files.lacking(images), GENERATED_PER_STEP)
+    await _in_parallel(lambda step: in_thread(generate, step), steps, usable_cores())
 
 
 def _hash_and_encode(pixels: Pixels) -> tuple[bytes, bytes]:

@@ -48,6 +48,10 @@ class FetchedBatch:
     missing_labels: tuple[str, ...]
     """The registered columns that only the author has."""
     warnings: tuple[str, ...]
+    not_requested: int = 0
+    """The number of images that were left out because only the first ones were asked for."""
+    awaits_checkpoint: bool = False
+    """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
 
     @property
     def images(self) -> int:
@@ -56,7 +60,7 @@ class FetchedBatch:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the registration stands, and the folder has every image that is neither withdrawn nor erased."""
+        """Whether the registration stands, and the folder has every requested image that is not withdrawn or erased."""
         return self.exit_code is ExitCode.OK
 
     @property

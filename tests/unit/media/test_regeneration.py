@@ -1,14 +1,12 @@
 """The auditor's way of running `portraits` against the producer's."""
 
-from itertools import count, islice
-
 import pytest
 
 from facechain.gan.faces.generation import Renderer
 from facechain.gan.faces.load_generator import open_any_generator
 from facechain.media.portraits.options import PortraitOptions
 from facechain.media.portraits.recipe import PortraitRecipe
-from facechain.media.regeneration import render_portraits
+from facechain.media.regeneration import render_portrait_group
 
 RECIPE = PortraitRecipe(seed=bytes(range(32)), options=PortraitOptions.parse(["sex=male"], per_person=3))
 
@@ -20,9 +18,6 @@ def test_auditor_gets_the_producers_pixels_in_the_requested_order(monkeypatch, u
     loaded, _ = open_any_generator("portraits")
     renderer = Renderer(loaded, seed=RECIPE.seed, device="cpu", portraits=RECIPE.options)
     produced = dict(renderer.render(sorted(set(indices))))
-    found = render_portraits(RECIPE, indices, lambda pixels: pixels.rgb)
-    assert list(found) == [produced[index].tobytes() for index in indices]
-
-
-def test_endless_indices_are_read_as_needed():
-    assert list(islice(render_portraits(RECIPE, count(), lambda pixels: pixels.width), 2)) == [128, 128]
+    assert [pixels.rgb for pixels in render_portrait_group(RECIPE, indices)] == [
+        produced[index].tobytes() for index in indices
+    ]

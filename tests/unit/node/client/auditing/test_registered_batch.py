@@ -12,7 +12,11 @@ from facechain.consensus.image_records import Records
 from facechain.consensus.payloads import Checkpoint, Retract
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.client.auditing.registered_batch import BatchPruned, read_registered_batch
+from facechain.node.client.auditing.registered_batch import (
+    BatchPruned,
+    portable_evidence,
+    read_registered_batch,
+)
 from facechain.node.client.auditing.trust_store import TrustStore
 from facechain.node.client.base.errors import CheckFailedError, NotFoundError
 from facechain.node.client.base.low_level_client import NodeApi
@@ -151,7 +155,8 @@ async def test_proof_file_verifies_offline_unless_something_is_left_out(served, 
     block = await served.node.seal()
     await served.node.put(ADMIN, Checkpoint(height=block.header.height, block_hash=block.hash))
     await served.node.seal()
-    data = (await read(made.batch.id, portable=True)).evidence.encode()
+    async with NodeApi(served.server.url) as client:
+        data = (await portable_evidence(client, await read(made.batch.id))).encode()
     evidence, own = BatchEvidence.decode(data), TrustAnchors(network_id=GENESIS.network_id)
     assert verify_batch(evidence, own).result is Result.VERIFIED
     (part,) = evidence.parts

@@ -1,0 +1,108 @@
+"""Words the statements that the audit of a data set makes: what is proven, what was not checked, and what is complete."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+from ...media.files.image_finder import SHOWN_MAX, join_names
+from ...node.client.auditing.regenerator import NOT_SAMPLED
+from .bulk_audit_lines import printable_name
+
+if TYPE_CHECKING:
+    from ...media.dataset.card_check import CardCheck
+    from ...node.client.auditing.batch_labels import LabelCheck
+    from ...node.client.auditing.batch_result import BatchAudit
+    from ...node.client.auditing.data_set_result import LooseAudit
+
+
+def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
+    """Yield what is proven, and what is not. `proven` names the images for which the proof holds, if it does."""
+    unchecked = f"Not checked: {names_text(found.not_checked)}." if found.not_checked else ""
+    if proven is not None:
+        yield (
+            f"Proven: for {proven}, this machine generated the same pixels from the registered seed, so they are no "
+            f"photograph. {unchecked}"
+        ).rstrip()
+    elif unchecked:
+        yield unchecked
+    for why in found.not_tried:
+        if why == NOT_SAMPLED.text:
+            yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
+        else:
+            yield f"Not proven: {why}."
+    for what in list(dict.fromkeys(found.further_data.values()))[:SHOWN_MAX]:
+        names = [name for name, data in found.further_data.items() if data == what]
+        yield f"Not proven: {names_text(names)} also {'holds' if len(names) == 1 else 'hold'} {what}."
+    if found.reproduced > found.proven and not found.further_data:
+        yield "A match with this generator does not rule out a photograph, because a generator can store one."
+    if found.card is not None and found.card.changed_terms is not None:
+        yield f"Caution: {found.card.changed_terms}."
+
+
+def label_lines(labels: LabelCheck | None) -> Iterator[str]:
+    """Yield the statement that the labels are the registered ones, if any were compared and all are."""
+    if labels is not None and labels.checked and not labels.problems:
+        yield "The images have their registered labels."
+
+
+def completeness(*, present: int, registered: int, excused: int, is_signed: bool) -> str:
+    """Say whether a batch is complete. `is_signed` means that signed statements excuse the `excused` images."""
+    here = f"{present:,} of the {registered:,} registered images {'is' if present == 1 else 'are'} here"
+    if present + excused < registered:
+        return f"Incomplete: {here}."
+    if not excused:
+        return "Complete: every registered image is here."
+    if is_signed:
+        return f"Complete: {here}, and the others were withdrawn or erased."
+    return f"Not known to be complete: {here}. Only an unsigned list says that the others were withdrawn or erased."
+
+
+def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[tuple[str, object]]:
+    """Yield a row for each fault of the tables and the card."""
+    for text in () if labels is None else labels.problems[:SHOWN_MAX]:
+        yield "changed labels", printable_name(text)
+    for text in () if card is None else card.problems[:SHOWN_MAX]:
+        yield "changed card", printable_name(text)
+
+
+def labels_text(labels: LabelCheck) -> str:
+    """Say which columns and tables were compared, and which were not."""
+    columns = {
+        "checked": labels.checked,
+        "not checked": labels.not_checked,
+        "not compared": labels.not_compared,
+    }
+    return (
+        "; ".join(f"{state}: {names_text(names)}" for state, names in columns.items() if names)
+        or "not checked"
+    )
+
+
+def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
+    """Return the JSON fields on labels, card and further files."""
+    labels, card = found.labels, found.card
+    return {
+        "labels": None
+        if labels is None
+        else {
+            "checked": labels.checked,
+            "not_checked": labels.not_checked,
+            "not_compared": labels.not_compared,
+            "problems": labels.problems,
+            "missing": labels.is_missing,
+        },
+        "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
+        "not_checked": found.not_checked,
+        "further_data": dict(found.further_data),
+    }
+
+
+def names_text(names: Sequence[str]) -> str:
+    """Join the names of files for a line of text."""
+    return printable_name(join_names(names))
+
+
+def images_text(count: int) -> str:
+    """Return a number of images in words, such as "1 image"."""
+    return f"{count:,} image{'' if count == 1 else 's'}"

@@ -1,0 +1,123 @@
+"""Formats the audit of the images of a data set that are in no batch folder, as text and as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from ...consensus.audit.model_terms import registered_terms
+from ...media.files.image_finder import SHOWN_MAX
+from ...node.client.base.errors import ExitCode
+from ..common.output import facts
+from .audit import ONLY_A_CLAIM, batch_rows
+from .data_set_statements import (
+    completeness,
+    fault_rows,
+    files_json,
+    images_text,
+    label_lines,
+    labels_text,
+    names_text,
+    proof_lines,
+)
+
+if TYPE_CHECKING:
+    from ...node.client.auditing.data_set_result import BatchShare, LooseAudit
+
+_RESULTS = {
+    ExitCode.OK: "verified",
+    ExitCode.NOT_FOUND: "not-found",
+    ExitCode.USAGE: "unreadable",
+    ExitCode.WITHDRAWN: "withdrawn",
+    ExitCode.UNVOUCHED: "unvouched",
+}
+
+
+def loose_json(found: LooseAudit) -> dict[str, Any]:
+    """Return the audit as an object, for the summary that --json prints with --out."""
+    return {
+        "path": str(found.path),
+        "result": _result(found),
+        "headline": _headline(found),
+        "proven": found.is_proven,
+        "images": found.images,
+        "tried": found.tried,
+        "reproduced": found.reproduced,
+        "problems": {result: list(names) for result, names in found.failures.items()},
+        **files_json(found),
+        "batches": [_share_json(share) for share in found.shares],
+        "unnamed_batches": found.unnamed_parts,
+    }
+
+
+def _share_json(share: BatchShare) -> dict[str, Any]:
+    return {
+        "id": share.batch.id.hex(),
+        "authors": [key.hex() for key in share.batch.authors],
+        "terms": registered_terms(share.batch.provenance),
+        "registered": len(share.batch),
+        "present": share.present,
+        "excused": share.excused,
+        "complete": share.is_complete,
+    }
+
+
+def loose_lines(found: LooseAudit) -> list[str]:
+    """Return the audit as text: the result, what is proven, the bad images, and each batch with its share."""
+    if not found.images and found.exit_code is ExitCode.OK:
+        unchecked = f"Not checked, beside the batch folders in {found.path}: {names_text(found.not_checked)}."
+        return [unchecked] if found.not_checked else []
+    lines = [f"{_result(found).upper().replace('-', ' ')}: {_headline(found)}"]
+    if found.exit_code is ExitCode.OK and not found.is_proven:
+        lines.append(ONLY_A_CLAIM)
+    lines += [
+        *proof_lines(found, proven="every image here" if found.is_proven else None),
+        *label_lines(found.labels),
+    ]
+    if found.exit_code is ExitCode.UNVOUCHED and not found.network_trusted:
+        lines.append("What to do: give the network that you trust with --trust-network")
+    counts = ("images", f"{found.images:,} here, {found.reproduced:,} reproduced")
+    lines += ["", *facts((*_problem_rows(found), counts, ("labels", labels_text(found.labels))))]
+    for share in found.shares:
+        lines += ["", _completeness(share), *facts(batch_rows(share.batch, is_trusted=found.network_trusted))]
+    if found.unnamed_parts:
+        lines += ["", f"The images are from {found.unnamed_parts:,} more batches, which --out names."]
+    return lines
+
+
+def _result(found: LooseAudit) -> str:
+    is_only_altered = found.failures.keys() <= {"relabelled", "altered"}
+    return _RESULTS.get(found.exit_code, "altered" if is_only_altered else "failed")
+
+
+def _headline(found: LooseAudit) -> str:
+    faults = [
+        f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
+        for result, names in found.failures.items()
+        if result != "relabelled"
+    ]
+    if found.labels.problems:
+        faults.append("the labels are not the registered ones")
+    if found.card.problems:
+        faults.append("the card leads to data that was not checked")
+    if faults:
+        return f"in {found.path}, {'; '.join(faults)}"
+    claims = dict.fromkeys(part.provenance.claimed_as for share in found.shares for part in share.batch.parts)
+    return f"{images_text(found.images)} in {found.path}, registered{' as ' if claims else ''}{' or '.join(claims)}"
+
+
+def _problem_rows(found: LooseAudit) -> Iterator[tuple[str, object]]:
+    for result, names in found.failures.items():
+        if result != "relabelled":
+            yield (
+                result.replace("-", " "),
+                names_text(names) + (" (--out lists all)" if len(names) > SHOWN_MAX else ""),
+            )
+    yield from fault_rows(found.labels, found.card)
+
+
+def _completeness(share: BatchShare) -> str:
+    batch = share.batch
+    if len(batch.parts) < batch.provenance.header.part_count:
+        return f"Incomplete: {images_text(share.present)} of one of the batch's {batch.provenance.header.part_count} parts."
+    return completeness(present=share.present, registered=len(batch), excused=share.excused, is_signed=False)

@@ -1,0 +1,219 @@
+"""Checks that a data set's card leads Hugging Face's `datasets` only to files that an audit checks.
+
+`datasets` takes its files from the patterns under `configs` in the card's header, which `.huggingface.yaml` can
+replace. Without patterns, it chooses among all visible files by their names.
+"""
+
+from __future__ import annotations
+
+import fnmatch
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ..errors import FileRejected
+from ..files.file_names import is_system_file
+from ..files.file_sources import LEADS_OUT
+from ..files.image_finder import join_names
+from . import layout
+from .card import CARD_BYTES_MAX, license_of
+from .label_tables import TABLE_SUFFIXES, sidecar_names
+from .reader import Contents, outer_file
+
+HEADER_CHARACTERS_MAX: Final = 2**18
+"""Limit of a card's header. That of a data set with a thousand classes has 30,000 characters."""
+
+_ALIASES_MAX: Final = 16
+_SETTINGS_FILE: Final = ".huggingface.yaml"
+_OLD_FEATURES_FILE: Final = "dataset_infos.json"
+_HEADER: Final = re.compile(r"\s*---\n(.*?)\n---[ \t]*(\n|$)", re.DOTALL)
+_HARMLESS_KEYS: Final = frozenset(
+    [
+        "config_name",
+        "description",
+        "version",
+        "default",
+        "data_files",
+        "data_dir",
+        "drop_labels",
+        "drop_metadata",
+        "features",
+        "filters",
+    ]
+)
+"""The keys of a configuration that are understood here. Another, such as `metadata_filenames`, may change what loads."""
+_LOADED_TEXT: Final = (*TABLE_SUFFIXES, ".json", ".txt", ".xml")
+_OWN_TEXTS: Final = frozenset(
+    {
+        *(layout.CARD_FILE, layout.BATCH_FILE, layout.MANIFEST_FILE, layout.REGISTRATION_FILE),
+        *(
+            layout.HASHES_FILE,
+            layout.EXPRESSIONS_FILE,
+            layout.CLUSTER_LABELS_FILE,
+            layout.CLUSTER_DESCRIPTIONS_FILE,
+        ),
+    }
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CardCheck:
+    """The result of reading a data set's card as a loader would."""
+
+    problems: tuple[str, ...] = ()
+    """A sentence on each way in which the card leads to other data than was checked."""
+    changed_terms: str | None = None
+    """A sentence on the licence in the card's header, if it is not the one that follows from the registration."""
+    loaded_anyway: tuple[str, ...] = ()
+    """The text files that `datasets` might load instead of the images, because no card tells it what to load."""
+
+
+def check_card(contents: Contents, terms: Collection[str | None]) -> CardCheck:
+    """Check the card of contents whose images have been read. `terms` has the registered terms of those images."""
+    header: dict[Any, Any] = {}
+    try:
+        for name in (layout.CARD_FILE, _SETTINGS_FILE):
+            header |= _read_settings(contents, name)
+        files = _Files(
+            contents, has_features="dataset_info" in header or _OLD_FEATURES_FILE in contents.names
+        )
+        configs = [dict(config) for config in header.get("configs") or ()]
+        problems = tuple(dict.fromkeys(problem for config in configs for problem in files.check(config)))
+    except (TypeError, ValueError, KeyError, RecursionError) as error:
+        return CardCheck(
+            problems=(f"the card's header cannot be read, so it may lead anywhere ({error!s:.200})",)
+        )
+    is_guided = bool(configs) and all(
+        config.get("data_files") or config.get("data_dir") for config in configs
+    )
+    # For `datasets`, a card that starts with a byte-order mark has no header.
+    has_mark = (
+        layout.CARD_FILE in contents.names
+        and not contents.read(layout.CARD_FILE, CARD_BYTES_MAX)[:1].isascii()
+    )
+    return CardCheck(
+        problems=problems,
+        changed_terms=_changed_terms(header, terms),
+        loaded_anyway=() if is_guided and not has_mark else files.loaded_texts(),
+    )
+
+
+def _read_settings(contents: Contents, name: str) -> dict[Any, Any]:
+    if name not in contents.names:
+        return {}
+    try:
+        data = contents.read(name, CARD_BYTES_MAX)
+    except FileRejected as error:
+        raise ValueError(error.message) from error
+    text = contents.read_text(name, CARD_BYTES_MAX) or data.decode("cp1252", "replace").replace("\r\n", "\n")
+    if name == layout.CARD_FILE:
+        text = found[1] if (found := _HEADER.match(text)) else ""
+    if len(text) > HEADER_CHARACTERS_MAX:
+        raise ValueError(f"it has more than {HEADER_CHARACTERS_MAX:,} characters")
+    import yaml
+
+    try:
+        # Merging aliases can double a document's size in each line.
+        if (
+            sum(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text, yaml.SafeLoader))
+            > _ALIASES_MAX
+        ):
+            raise ValueError(f"it has more than {_ALIASES_MAX} aliases")
+        return dict(yaml.safe_load(text) or {})
+    except yaml.YAMLError as error:
+        raise ValueError(" ".join(str(error).split())) from error
+
+
+class _Files:
+    """The files that a loader can find, which are the outermost ones, and which of them were checked."""
+
+    def __init__(self, contents: Contents, *, has_features: bool) -> None:
+        self._contents = contents
+        self._has_features = has_features
+        images = (*contents.images, *contents.hidden_images, *contents.columnar)
+        self._unknown = {outer_file(name) for name in (*contents.not_checked, *contents.charts)}
+        self._images = {outer_file(name) for name in images} - self._unknown
+        self._tables = {table.name for table in contents.tables.tables} - self._unknown
+        self._all = {outer_file(name) for name in (*contents.names, *contents.not_checked)} - set(
+            contents.litter
+        )
+
+    def check(self, config: Mapping[Any, Any]) -> Iterator[str]:
+        """Yield what is wrong with one configuration of the header."""
+        if unknown := sorted(map(str, config.keys() - _HARMLESS_KEYS)):
+            yield f"the card sets {join_names(unknown)}, which may change what `datasets` loads"
+        folder = str(config.get("data_dir") or "")
+        for patterns in _splits(config.get("data_files") or (["**"] if folder else [])):
+            yield from self.check_patterns(
+                [posixpath.join(folder, pattern) for pattern in patterns], has_features="features" in config
+            )
+
+    def check_patterns(self, patterns: Sequence[str], *, has_features: bool) -> Iterator[str]:
+        """Yield what is wrong with the patterns of one split."""
+        if outside := [item for item in patterns if LEADS_OUT.search(item) or re.search(r":|\\", item)]:
+            yield f"the card leads `datasets` out of the data set, to {join_names(outside)}"
+            return
+        found = {name for pattern in patterns for name in self._matches(pattern)}
+        others = found - self._images - self._tables
+        if not found.isdisjoint(self._images):  # an image loader passes over these
+            others -= {name for name in others - self._unknown if posixpath.basename(name) in _OWN_TEXTS}
+        elif found and self._images and (has_features or self._has_features):
+            yield "the card lets `datasets` take images from the cells of a table"
+        if others:
+            yield f"the card leads `datasets` to files that were not checked: {join_names(sorted(others))}"
+
+    def _matches(self, pattern: str) -> Iterator[str]:
+        parts = posixpath.normpath(pattern).split("/")
+        whole, sees_hidden = _compile(parts), any(part.startswith(".") for part in parts)
+        # An unknown file may be a link to a folder, through which the rest of the pattern leads.
+        starts = [_compile(parts[:count]) for count in range(1, len(parts)) if parts[count - 1] != "**"]
+        for name in self._all:
+            is_match = whole.fullmatch(name) or (
+                name in self._unknown and any(item.fullmatch(name) for item in starts)
+            )
+            if is_match and (sees_hidden or not is_system_file(name)):
+                yield name
+
+    def loaded_texts(self) -> tuple[str, ...]:
+        """Return the visible text files that are data for `datasets`, and that are no checked tables."""
+        names = self._all.intersection(self._contents.texts) - self._tables
+        names = {name for name in names if name.lower().endswith(_LOADED_TEXT) and not is_system_file(name)}
+        sidecars = (
+            {sidecar for image in self._contents.images for sidecar in sidecar_names(image)}
+            if names
+            else set()
+        )
+        return tuple(sorted(name for name in names - sidecars if posixpath.basename(name) not in _OWN_TEXTS))
+
+
+def _splits(data_files: Any) -> Iterator[list[str]]:
+    """Yield the patterns of each split, from any of the forms that `data_files` may have."""
+    items = list(data_files.values()) if isinstance(data_files, dict) else data_files
+    if isinstance(items, str) or all(isinstance(item, str) for item in items):
+        items = [items]
+    for item in items:
+        paths = item["path"] if isinstance(item, dict) else item
+        yield [paths] if isinstance(paths, str) else [posixpath.join(path) for path in paths]
+
+
+def _compile(parts: Sequence[str]) -> re.Pattern[str]:
+    """Compile a pattern. It may match more than a loader's does, and never less."""
+    if "**" in "".join(parts):
+        return re.compile(fnmatch.translate(re.sub(r"\*\*/?", "*", "/".join(parts))))
+    depth = rf"(?=[^/]*(?:/[^/]*){{{len(parts) - 1}}}\Z)"
+    return re.compile(depth + fnmatch.translate("/".join(parts)))
+
+
+def _changed_terms(header: Mapping[Any, Any], terms: Collection[str | None]) -> str | None:
+    """Cards of release 0.5.0 name no licence, so only one that is stated can differ."""
+    stated = [header[key] for key in ("license", "license_name", "license_link") if header.get(key)]
+    names = [str(name) for item in stated for name in (item if isinstance(item, list) else [item])]
+    expected = {license_of(item) for item in terms}
+    if not terms or {name.lower() for name in names} <= expected | (
+        {"other"} if len(set(terms)) > 1 else set()
+    ):
+        return None
+    registered = "; ".join(dict.fromkeys(item or "none are stated" for item in terms))
+    return f"the card states the licence {', '.join(names):.200}, but the registered terms are: {registered}"

@@ -1,0 +1,35 @@
+"""Recognises the forms in which a data set travels: a folder, a zip or tar archive, and Parquet or Arrow files."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ..files.file_sources import HEAD_BYTES
+from ..files.image_finder import is_folder_or_archive
+from ..files.nested_archives import is_tar_file
+
+PARQUET_START: Final = b"PAR1"
+ARROW_FILE_START: Final = b"ARROW1"
+_ARROW_STREAM_START: Final = b"\xff\xff\xff\xff"
+
+
+def holds_many(path: Path) -> bool:
+    """Return whether a path has one of the forms of a data set."""
+    return is_folder_or_archive(path) or is_tar_file(path) or is_columnar_file(path)
+
+
+def is_columnar(name: str, head: bytes) -> bool:
+    """Return whether a file that starts with `head` is in Parquet or Arrow. An Arrow stream also needs its suffix."""
+    is_stream = head.startswith(_ARROW_STREAM_START) and name.lower().endswith(".arrow")
+    return is_stream or head.startswith((PARQUET_START, ARROW_FILE_START))
+
+
+def is_columnar_file(path: Path) -> bool:
+    """Return whether a path is a Parquet or Arrow file."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return is_columnar(path.name, file.read(HEAD_BYTES))
+    return False

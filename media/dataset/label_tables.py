@@ -1,0 +1,253 @@
+"""Reads the tables of labels in a data set, and ties their rows to its image files.
+
+A table is JSON Lines, CSV, Parquet or Arrow, with a column that names each row's file. The JSON file beside an image,
+as in a WebDataset, counts as a table of one row.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from ..errors import FileRejected
+from ..files.file_sources import LEADS_OUT
+from ..files.text_decoding import decode_text, unreadable_byte
+from .table import FILE_NAME
+
+TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
+FILE_COLUMNS: Final = (
+    FILE_NAME,
+    "filename",
+    "file",
+    "path",
+    "image_path",
+    "file_path",
+    "filepath",
+    "image",
+    "image_name",
+)
+"""The columns that may name a row's file, in order of preference."""
+HEADING_LINES_MAX: Final = 10
+"""How far down a CSV file its heading is looked for, since a title may come first."""
+
+_LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.parquet"})
+_FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
+"""Matches the columns whose values `datasets` opens as files."""
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class LabelTable:
+    """A table of labels."""
+
+    name: str
+    """Its path in the data set."""
+    columns: dict[str, None] = field(default_factory=dict)
+    """The names of its labels, in order."""
+    is_text: bool = False
+    """Whether every value is text, as in CSV, whatever it stands for."""
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether `datasets` would open the files that the table names."""
+        return posixpath.basename(self.name) in _LOADER_TABLES
+
+
+@dataclass(frozen=True, slots=True)
+class LabelRow:
+    """The labels of one image in one table. Many rows are kept at once, so they stay JSON until they are compared."""
+
+    table: LabelTable
+    content: str | Mapping[str, object]
+
+    @property
+    def values(self) -> Mapping[str, object]:
+        """The labels by their columns."""
+        values: Mapping[str, object] = (
+            json.loads(self.content) if isinstance(self.content, str) else self.content
+        )
+        return values
+
+
+class LabelTables:
+    """The rows of a data set's tables, by the image files that they name."""
+
+    def __init__(self, images: Iterable[str]) -> None:
+        """`images` has the paths of the image files."""
+        self._images = frozenset(images)
+        self._by_base_name: dict[str, str | None] | None = None
+        self._rows: defaultdict[str, list[LabelRow]] = defaultdict(list)
+        self.tables: list[LabelTable] = []
+        self._untied: defaultdict[str, list[LabelRow]] = defaultdict(list)
+        self.leading_out: list[tuple[str, str]] = []
+        """Each table that makes `datasets` open something else than an image of the data set, with that path."""
+        self.unusable: dict[str, str] = {}
+        """Why a table cannot be compared, by its path."""
+
+    def __bool__(self) -> bool:
+        """Whether any row is tied to an image."""
+        return any(self._rows.values())
+
+    @property
+    def untied(self) -> Iterator[tuple[str, LabelRow]]:
+        """The rows that name no image file that is there, each with the path to which it leads."""
+        return ((path, row) for path, rows in self._untied.items() for row in rows)
+
+    def take_over(self, outer: LabelTables, prefix: str) -> None:
+        """Take those rows of the tables around this folder, whose path is `prefix`, that name its images."""
+        for image in self._images if outer._untied else ():
+            self._rows[image] += outer._untied.pop(prefix + image, ())
+
+    def rows_of(self, image: str) -> list[LabelRow]:
+        """Return the rows that name an image file."""
+        return self._rows.get(image, [])
+
+    def add_text(self, name: str, data: bytes) -> None:
+        """Add a table in JSON Lines or CSV."""
+        is_csv = name.lower().endswith((".csv", ".tsv"))
+        self.add(LabelTable(name=name, is_text=is_csv), _csv_rows(data) if is_csv else _json_rows(name, data))
+
+    def add(self, table: LabelTable, rows: Iterable[tuple[Mapping[str, object], str | None]]) -> None:
+        """Add a table's rows, each with its JSON if that is at hand. Nothing of a malformed table is used."""
+        found: list[tuple[str, LabelRow]] = []
+        try:
+            for number, (values, line) in enumerate(rows, 1):
+                column = next((name for name in FILE_COLUMNS if isinstance(values.get(name), str)), None)
+                if table.is_loaded:
+                    self.leading_out += ((table.name, path) for path in self._other_files(table, values))
+                if column is None:
+                    raise FileRejected(f"row {number} of {table.name} has no {FILE_NAME}")
+                table.columns.update(dict.fromkeys(name for name in values if name != column))
+                found.append((str(values[column]), LabelRow(table, line or json.dumps(values, default=str))))
+        except FileRejected as error:
+            self.unusable[table.name] = error.message
+            return
+        self.tables.append(table)
+        for path, row in found:
+            if (image := self._find(table, path) or self._by_name(path)) is None:
+                self._untied[_place(table, path)].append(row)
+            else:
+                self._rows[image].append(row)
+
+    def _find(self, table: LabelTable, path: str) -> str | None:
+        places = (_place(table, path), posixpath.normpath(path.replace("\\", "/")))
+        return next((place for place in places if place in self._images), None)
+
+    def _by_name(self, path: str) -> str | None:
+        """Return the only image with the last name of `path`, as after images were moved and their table was not."""
+        if self._by_base_name is None:
+            self._by_base_name = {}
+            for image in self._images:
+                name = posixpath.basename(image)
+                self._by_base_name[name] = None if name in self._by_base_name else image
+        return self._by_base_name.get(posixpath.basename(path.replace("\\", "/")))
+
+    def _other_files(
+        self, table: LabelTable, values: Mapping[str, object], *, is_row: bool = True
+    ) -> Iterator[str]:
+        """Yield the paths in a row that lead out of the data set, or that are further files and no images of it."""
+        for name, value in values.items():
+            if isinstance(value, str | list) and "file_name" in name and _FILE_KEY.fullmatch(name):
+                for path in map(str, value if isinstance(value, list) else [value]):
+                    is_own = is_row and name == FILE_NAME
+                    if _leads_out(table, path) or not (is_own or self._find(table, path)):
+                        yield path
+            elif isinstance(value, dict | list):
+                for inner in _structures(value):
+                    yield from self._other_files(table, inner, is_row=False)
+
+
+def sidecar_names(image: str) -> tuple[str, ...]:
+    """Return the names that the JSON file beside an image may have. WebDataset cuts a name at its first dot."""
+    folder, slash, name = image.rpartition("/")
+    stems = dict.fromkeys((name.rpartition(".")[0], name.partition(".")[0], name))
+    return tuple(f"{folder}{slash}{stem}.json" for stem in stems)
+
+
+def read_sidecar(name: str, data: bytes) -> LabelRow:
+    """Return the labels in the JSON file beside an image. Raise FileRejected unless it has an object."""
+    try:
+        content = json.loads(_decoded(name, data))
+    except (ValueError, RecursionError):
+        content = None
+    if not isinstance(content, dict):
+        raise FileRejected(f"{name} is not a JSON object")
+    inner = {
+        key: item for value in content.values() if isinstance(value, dict) for key, item in value.items()
+    }
+    values = inner | {key: value for key, value in content.items() if not isinstance(value, dict)}
+    columns = dict.fromkeys(column for column in values if column != FILE_NAME)
+    return LabelRow(LabelTable(name=name, columns=columns), values)
+
+
+def _place(table: LabelTable, path: str) -> str:
+    """Return where a path in a table leads, relative to the data set."""
+    return posixpath.normpath(posixpath.join(posixpath.dirname(table.name), path.replace("\\", "/")))
+
+
+def _leads_out(table: LabelTable, path: str) -> bool:
+    return "://" in path or "::" in path or LEADS_OUT.search(_place(table, path)) is not None
+
+
+def _structures(value: object) -> Iterator[Mapping[str, object]]:
+    waiting = [value]
+    while waiting:
+        if isinstance(item := waiting.pop(), dict):
+            yield item
+        elif isinstance(item, list):
+            waiting += item
+
+
+def _decoded(name: str, data: bytes) -> str:
+    try:
+        return decode_text(data)
+    except UnicodeDecodeError as error:
+        raise FileRejected(f"{name} has the unreadable {unreadable_byte(error)}") from error
+
+
+def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object], str]]:
+    for number, line in enumerate(_decoded(name, data).split("\n"), 1):
+        if not line.strip():
+            continue
+        try:
+            row = json.loads(line)
+        except (ValueError, RecursionError):
+            row = None
+        if not isinstance(row, dict):
+            raise FileRejected(f"line {number} of {name} is not a JSON object with a {FILE_NAME}")
+        yield row, line
+
+
+def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:
+    try:
+        text = io.StringIO(decode_text(data))
+    except UnicodeDecodeError:
+        text = io.StringIO(data.decode("cp1252", "replace"), newline=None)  # as Excel saves it
+    try:
+        delimiter, names = _heading(text)
+        for cells in csv.reader(text, delimiter=delimiter, skipinitialspace=True):
+            if any(cell.strip() for cell in cells):
+                yield {name: cell.strip() for name, cell in zip(names, cells, strict=False) if name}, None
+    except csv.Error as error:
+        raise FileRejected(f"it is not valid CSV ({error})") from error
+
+
+def _heading(text: io.StringIO) -> tuple[str, list[str]]:
+    """Read up to the heading, and return the separator and the names of the columns."""
+    for _ in range(HEADING_LINES_MAX):
+        line = text.readline()
+        for delimiter in sorted(",;\t|", key=line.count, reverse=True):
+            cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
+            names = ["_".join(cell.lower().split()) for cell in cells]
+            if not set(FILE_COLUMNS).isdisjoint(names):
+                # A second column of the same name must not hide the first.
+                return delimiter, [
+                    f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)
+                ]
+    raise FileRejected(f"it has no column {FILE_NAME}")

@@ -1,0 +1,431 @@
+"""Reads a data set in any form: a folder, a zip or tar archive, or Parquet and Arrow files, also inside each other.
+
+A data set is divided into its batch folders and the rest. For each, `Contents` lists what a data set may hold (images,
+facechain's own files, plain text and a system's litter) and names everything else. Images are read one at a time.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import posixpath
+import re
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import IO, Final
+
+from ...consensus.audit.batch_evidence import is_batch_proof
+from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.image_records import RECORD_BYTES
+from ..errors import FileRejected, MissingPackageError
+from ..files.file_names import is_litter, is_system_file, system_prefix_of
+from ..files.file_sources import HEAD_BYTES, StreamSource, read_path, unreadable
+from ..files.nested_archives import is_tar_file, open_everything
+from ..files.text_decoding import decode_text
+from ..files.zip_bomb_limits import NestingBudget
+from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+from . import layout
+from .columnar_files import Row, describe_columnar, read_rows
+from .file_kinds import FileKind, holds_image, kind_of
+from .forms import is_columnar_file
+from .label_tables import TABLE_SUFFIXES, LabelRow, LabelTable, LabelTables, read_sidecar, sidecar_names
+from .layout import IMAGES, BatchLocation, find_batches, outermost
+from .table import TABLE_BYTES_MAX
+
+SIDECAR_BYTES_MAX: Final = 2**24
+"""Size limit of the JSON file beside an image. A generator's whole workflow takes about a megabyte."""
+
+_ARCHIVE: Final = re.compile(r"(.*?\.(?:zip|tar|tar\.gz|tgz))/(.*)", re.IGNORECASE | re.DOTALL)
+_IN_TAR: Final = re.compile(r"\.(tar|tar\.gz|tgz)/", re.IGNORECASE)
+_OWN_TABLES: Final = (
+    layout.EXPRESSIONS_FILE,
+    *(
+        f"{layout.CLUSTERING_FOLDER}/{name}"
+        for name in (layout.CLUSTER_LABELS_FILE, layout.CLUSTER_DESCRIPTIONS_FILE)
+    ),
+)
+_RECORD_SIZES: Final = {layout.RECORDS_FILE: RECORD_BYTES, layout.PERCEPTUAL_FILE: HASH_BYTES}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One image of a data set, which is not read yet."""
+
+    name: str
+    """Its path. A row of a table is named after the table and its number, counted from 1."""
+    read: Callable[[], bytes]
+    """A blocking function that returns the file, or raises FileRejected."""
+    rows: Sequence[LabelRow] = ()
+    is_row: bool = False
+    """Whether it is in a row of a table, where an image has no place of its own."""
+    is_hidden: bool = False
+    is_other_format: bool = False
+    """Whether it is in a format that Pillow decodes and that cannot be registered."""
+
+    @property
+    def stem(self) -> str | None:
+        """The image of a batch whose place this file is in, by that image's name. None for any other place."""
+        return None if self.is_row or self.is_hidden else stem_of(self.name)
+
+    @property
+    def is_packed(self) -> bool:
+        """Whether it is inside an archive or a table."""
+        return self.is_row or _ARCHIVE.fullmatch(self.name) is not None
+
+
+def stem_of(name: str) -> str | None:
+    """Return the name without suffix of a file that is directly in `images/`, or at the top of an archive."""
+    while packed := _ARCHIVE.fullmatch(name):
+        name = f"{IMAGES}/{packed[2].removeprefix(f'{IMAGES}/')}"
+    folder, _, file = name.rpartition("/")
+    return posixpath.splitext(file)[0] if folder == IMAGES else None
+
+
+def outer_file(name: str) -> str:
+    """Return the archive that holds a file, or the file itself if none does."""
+    packed = _ARCHIVE.fullmatch(name)
+    return name if packed is None else packed[1]
+
+
+class Contents:
+    """The files of one batch folder, or those of a data set that are in none. Names are relative to `path`.
+
+    The lists are filled by `scan`. Reading the `entries` can add to `not_checked`.
+    """
+
+    def __init__(self, data_set: DataSet, names: Sequence[str], location: BatchLocation | None) -> None:
+        self._source = data_set.source
+        self._budget = data_set.budget
+        self._prefix = "" if location is None else location.prefix
+        self._is_scanned = False
+        self._is_in_tar = data_set.is_tar
+        closed = data_set.source.litter
+        self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
+        self.location = location
+        self.path = data_set.path / self._prefix
+        self.subject_prefix = data_set.subject_prefix + self._prefix
+        """What turns a name into the path that an answer shows."""
+        self.names = dict.fromkeys(name.removeprefix(self._prefix) for name in names)
+        self.images: list[str] = []
+        """The visible files that are images, or that should be and cannot be read."""
+        self.hidden_images: list[str] = []
+        self.other_images: list[str] = []
+        """The images in formats that cannot be registered."""
+        self.columnar: dict[str, int] = {}
+        """The number of rows of each Parquet or Arrow file that can hold images."""
+        self.damaged: dict[str, FileRejected] = {}
+        """The Parquet and Arrow files that cannot be opened."""
+        self.charts: list[str] = []
+        self.own_files: list[str] = []
+        """Facechain's files that are no text."""
+        self.texts: list[str] = []
+        self.litter: list[str] = []
+        self.not_checked: dict[str, str] = {}
+        """Every other file, with a remark or ""."""
+        self.tables = LabelTables(())
+
+    def __len__(self) -> int:
+        """The number of images, if each row of a table has one."""
+        return len(self.images) + sum(self.columnar.values())
+
+    @property
+    def hidden(self) -> tuple[str, ...]:
+        """The hidden and system files and folders that hold no image."""
+        with_images = {system_prefix_of(name) for name in (*self.hidden_images, *self.other_images)}
+        return tuple(
+            sorted({system_prefix_of(name) for name in (*self.names, *self._closed)} - with_images - {""})
+        )
+
+    def is_in_shard(self, name: str) -> bool:
+        """Return whether a file is inside a tar archive."""
+        return self._is_in_tar or _IN_TAR.search(name) is not None
+
+    def read(self, name: str, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        """Return a file's bytes. Raise FileRejected if it cannot be read."""
+        return self._source.read(self._prefix + name, max_bytes=max_bytes)
+
+    def read_text(self, name: str, max_bytes: int) -> str | None:
+        """Return the text of a file that an editor may have saved, or None if there is no such text."""
+        with suppress(FileRejected, UnicodeDecodeError):
+            return decode_text(self.read(name, max_bytes)) if name in self.names else None
+        return None
+
+    def proof_files(self) -> list[str]:
+        """Return the names of the visible proof files of batches."""
+        names = (name for name in self.names if name.endswith(".fcproof") and not is_system_file(name))
+        return [name for name in names if is_batch_proof(self._head(name))]
+
+    def visible_names(self) -> Iterator[str]:
+        """Yield the names of the files that are not hidden."""
+        return (name for name in self.names if not is_system_file(name))
+
+    def unchecked_files(self, further: Sequence[str]) -> tuple[str, ...]:
+        """Name the charts, the files that are `not_checked`, and `further` ones. A hidden folder stands for its files."""
+        others = {system_prefix_of(name) or name for name in (*self.not_checked, *further)}
+        return (*sorted(others), *self.charts)
+
+    def scan(self, around: Contents | None = None) -> None:
+        """Find out what each file is, and read the tables of labels. The scanned contents `around` these may have more.
+
+        Raises:
+            MissingPackageError: the images are in tables, and `pyarrow` is not installed.
+        """
+        if not self._is_scanned:
+            self._is_scanned = True
+            self._read_tables(self._sort_files())
+        if around is not None:
+            self.tables.take_over(around.tables, self._prefix)
+
+    def _sort_files(self) -> list[str]:
+        """Put each file on its list, and return the Parquet and Arrow files."""
+        columnar: list[str] = []
+        self.not_checked |= {name: "it cannot be read" for name in self._closed if not is_litter(name)}
+        lists = {
+            FileKind.OTHER_IMAGE: self.other_images,
+            FileKind.COLUMNAR: columnar,
+            FileKind.TEXT: self.texts,
+        }
+        for name in self.names:
+            kind = self._kind(name)
+            if kind is FileKind.IMAGE:
+                is_chart = name in layout.CHARTS and self.location is not None and self.location.is_produced
+                (
+                    self.charts if is_chart else self.hidden_images if is_system_file(name) else self.images
+                ).append(name)
+            elif kind is not FileKind.UNKNOWN:
+                lists.get(kind, self.litter).append(name)
+            elif self._is_own(name):
+                self.own_files.append(name)
+            else:
+                self.not_checked[name] = ""
+        return columnar
+
+    def _read_tables(self, columnar: Sequence[str]) -> None:
+        self.tables = LabelTables(self.images)
+        for name in columnar:
+            self._open_columnar(name)
+        for name in (*self.texts, *self.not_checked):
+            if name.lower().endswith(TABLE_SUFFIXES) and not (
+                is_system_file(name) or name.endswith(_OWN_TABLES)
+            ):
+                try:
+                    self.tables.add_text(name, self.read(name, TABLE_BYTES_MAX))
+                except FileRejected as error:
+                    self.tables.unusable[name] = error.message
+
+    def _kind(self, name: str) -> FileKind:
+        """An image's suffix is enough, and so is a failure to read, so that damage is reported and not skipped."""
+        is_visible = not is_system_file(name)
+        if is_visible and posixpath.splitext(name)[1].lower() in IMAGE_SUFFIXES:
+            return FileKind.IMAGE
+        try:
+            is_special = not self._source.head(self._prefix + name)
+        except FileRejected:
+            return FileKind.IMAGE if is_visible else FileKind.UNKNOWN
+        try:
+            with self._open(name) as file:
+                return kind_of(name, file)
+        except FileRejected:
+            # A link to a folder could lead to images. Pipes and broken links lead nowhere.
+            may_hold_images = not is_special or (self.path / name).is_dir()
+            return FileKind.IMAGE if is_visible and may_hold_images else FileKind.UNKNOWN
+
+    def _is_own(self, name: str) -> bool:
+        if name.endswith(".fcproof"):
+            return is_batch_proof(self._head(name))
+        if self.location is None or not self.location.is_produced:
+            return False
+        if name in _RECORD_SIZES:
+            with suppress(FileRejected), self._open(name) as file:
+                return file.seek(0, os.SEEK_END) % _RECORD_SIZES[name] == 0
+        return name == f"{layout.CLUSTERING_FOLDER}/{layout.CLUSTERS_FILE}" and self._head(name).startswith(
+            b'{"', 8
+        )
+
+    def _open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        return self._source.open(self._prefix + name)
+
+    def _head(self, name: str) -> bytes:
+        with suppress(FileRejected):
+            return self._source.head(self._prefix + name)
+        return b""
+
+    def _open_columnar(self, name: str) -> None:
+        what = self.subject_prefix + name
+        try:
+            with self._open(name) as file:
+                if (self.path / name).is_file() or self.path.name == name:
+                    self._budget.add_outer(file.seek(0, os.SEEK_END))
+                found = describe_columnar(file, what)
+                if found.has_files:
+                    self.columnar[name] = found.rows
+                    return
+                self.tables.add(
+                    LabelTable(name=name), ((row.labels, None) for row in read_rows(file, what, self._budget))
+                )
+            if name in self.tables.unusable:
+                self.not_checked[name] = ""
+        except MissingPackageError:
+            if not self.images:
+                raise
+            self.not_checked[name] = "reading it needs the extra 'parquet'"
+        except FileRejected as error:
+            if self.images:
+                self.not_checked[name] = "it is damaged"
+            else:
+                self.damaged[name] = error
+
+    def entries(self) -> Iterator[Entry]:
+        """Yield every image: the visible files, the rows of tables, and then the hidden files."""
+        for name in self.images:
+            yield Entry(name=name, read=partial(self.read, name), rows=self._rows_of(name))
+        for name in self.other_images:
+            yield Entry(
+                name=name, read=partial(self.read, name), is_hidden=is_system_file(name), is_other_format=True
+            )
+        for name, error in self.damaged.items():
+            yield Entry(name=name, read=partial(_refuse, error), is_row=True)
+        for name in self.columnar:
+            try:
+                yield from self._entries_in(name)
+            except FileRejected as error:
+                yield Entry(name=name, read=partial(_refuse, error), is_row=True)
+        for name in self.hidden_images:
+            yield Entry(name=name, read=partial(self.read, name), is_hidden=True)
+
+    def has_sidecars(self) -> bool:
+        """Return whether any image has a JSON file beside it."""
+        if not any(name.endswith(".json") for name in self.names):
+            return False
+        images = (
+            name for name in self.visible_names() if posixpath.splitext(name)[1].lower() in IMAGE_SUFFIXES
+        )
+        return any(name in self.names for image in images for name in sidecar_names(image))
+
+    def has_shards(self) -> bool:
+        """Return whether any image is inside a tar archive."""
+        names = (name for name in self.names if self.is_in_shard(name))
+        return any(posixpath.splitext(name)[1].lower() in IMAGE_SUFFIXES for name in names)
+
+    def _rows_of(self, image: str) -> Sequence[LabelRow]:
+        rows = list(self.tables.rows_of(image))
+        for name in filter(self.names.__contains__, sidecar_names(image)):
+            try:
+                rows.append(read_sidecar(name, self.read(name, SIDECAR_BYTES_MAX)))
+            except FileRejected as error:
+                self.tables.unusable[name] = error.message
+        return rows
+
+    def _entries_in(self, name: str) -> Iterator[Entry]:
+        table = LabelTable(name=name)
+        with self._open(name) as file:
+            for number, row in enumerate(read_rows(file, self.subject_prefix + name, self._budget), 1):
+                table.columns.update(dict.fromkeys(row.labels))
+                yield from self._entries_of_row(f"{name}/row {number}", table, row)
+
+    def _entries_of_row(self, name: str, table: LabelTable, row: Row) -> Iterator[Entry]:
+        if any(
+            isinstance(value, str) and holds_image(value.encode(errors="replace"))
+            for value in row.labels.values()
+        ):
+            self.not_checked[table.name] = "it has images that are written as text"
+        for number, (path, data) in enumerate(row.files, 1):
+            if data is None:
+                self.not_checked[table.name] = "it has only the paths of images"
+                continue
+            kind = kind_of("", io.BytesIO(data))
+            if (
+                kind in {FileKind.IMAGE, FileKind.OTHER_IMAGE}
+                or posixpath.splitext(path)[1].lower() in IMAGE_SUFFIXES
+            ):
+                yield Entry(
+                    name=name if len(row.files) == 1 else f"{name}, file {number}",
+                    read=partial(bytes, data),
+                    rows=[LabelRow(table, row.labels)],
+                    is_row=True,
+                    is_other_format=kind is FileKind.OTHER_IMAGE,
+                )
+            elif kind is not FileKind.TEXT:
+                self.not_checked[table.name] = f"its {path:.80} is no image"
+
+
+class DataSet:
+    """An open folder, archive or table. Open it with `open_data_set`."""
+
+    def __init__(self, path: Path, source: StreamSource, budget: NestingBudget) -> None:
+        self.path = path
+        self.source = source
+        self.budget = budget
+        self.is_tar = is_tar_file(path)
+        self.subject_prefix = (
+            str(path).removesuffix(path.name) if isinstance(source, _OneFile) else f"{path}/"
+        )
+        self.batches = outermost(find_batches(source))
+        """The batch folders. One that is inside another counts as files of that one."""
+
+    def divide(self, batches: Sequence[BatchLocation]) -> tuple[list[Contents], Contents]:
+        """Return the contents of each of these batch folders, which must be sorted by path, and all the rest."""
+        prefixes, names = [batch.prefix for batch in batches], [list[str]() for _ in range(len(batches) + 1)]
+        for name in self.source.names:
+            at = bisect_right(prefixes, name) - 1
+            names[at if at >= 0 and name.startswith(prefixes[at]) else -1].append(name)
+        return [Contents(self, own, batch) for own, batch in zip(names, batches, strict=False)], Contents(
+            self, names[-1], None
+        )
+
+    def only_batch(self) -> Contents:
+        """Return the data set as one batch folder, even if it does not say so. It may be inside a folder by itself."""
+        first = self.batches[0] if self.batches else None
+        if first is None or not all(
+            name.startswith(first.prefix) or is_litter(name) for name in self.source.names
+        ):
+            first = BatchLocation(prefix="", is_produced=False)
+        return self.divide([first])[0][0]
+
+
+@contextmanager
+def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> Iterator[DataSet]:
+    """Open a folder, an archive, or a Parquet or Arrow file. Raise `error` if it is unreadable or exceeds a limit."""
+    budget = NestingBudget()
+    if is_columnar_file(path):
+        yield DataSet(path, _OneFile(path, error), budget)
+        return
+    with open_everything(path, budget, error=error) as source:
+        yield DataSet(path, source, budget)
+
+
+class _OneFile:
+    """A `StreamSource` with a single file."""
+
+    litter: tuple[str, ...] = ()
+
+    def __init__(self, path: Path, error: type[FileRejected]) -> None:
+        self._path = path
+        self._error = error
+        self.names = (path.name,)
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        return read_path(str(self._path), max_bytes, self._error)
+
+    def head(self, name: str) -> bytes:
+        with self.open(name) as file:
+            return file.read(HEAD_BYTES)
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[IO[bytes]]:
+        try:
+            with self._path.open("rb") as file:
+                yield file
+        except OSError as cause:
+            raise unreadable(str(self._path), cause, self._error) from cause
+
+    def describe(self, name: str) -> str:
+        return str(self._path)
+
+
+def _refuse(error: FileRejected) -> bytes:
+    raise error

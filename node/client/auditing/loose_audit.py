@@ -1,0 +1,330 @@
+"""Audits the images of a data set that no registration file assigns to a batch, with their labels.
+
+Each image is judged by its pixels, as a single one is. Its labels must fit one of its valid registrations. The batches
+of those registrations are then named, each with how many of its images are there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict, deque
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.audit.combine_registrations import Result, deciding_registration
+from ....consensus.audit.judgement import judgement_of
+from ....consensus.audit.model_terms import registered_terms
+from ....consensus.base.errors import DecodeError
+from ....media.dataset.card_check import CardCheck, check_card
+from ....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
+from .audit import Audit
+from .batch_audit import undecoded, with_problem
+from .batch_contents import published_seed
+from .batch_labels import Fit, LabelComparison, PartLabels
+from .batch_matching import OTHER_FORMAT
+from .batch_member_audit import member_audit
+from .batch_result import ImageProblem
+from .bulk_audit import GROUP_MAX, Audited, audit_each
+from .bulk_inputs import AuditInput
+from .data_set_images import DecodedEntry, decode_entries
+from .data_set_result import BatchShare, LooseAudit, most_severe_code
+from .regenerator import Regenerator, map_ahead
+from .registered_batch import BatchPruned, read_registered_batch
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....consensus.audit.extract_provenance import Provenance
+    from ....media.dataset.reader import Contents, Entry
+    from .batch_audit import BatchAuditor
+    from .image_reading import AuditedImage
+
+BATCHES_NAMED: Final = 100
+"""Most batches that are downloaded to say whether they are complete. A marking service has one for every few images."""
+IN_NO_PROOF: Final = "these pixels are in none of the batches whose proofs were given"
+
+
+class LooseCheck:
+    """One audit of the images that are in no batch folder."""
+
+    def __init__(
+        self,
+        auditor: BatchAuditor,
+        contents: Contents,
+        *,
+        proofs: Sequence[RegisteredBatch],
+        is_strict: bool,
+        on_image: Callable[[Audited, bool], object] | None,
+    ) -> None:
+        """Prepare the audit of scanned contents.
+
+        Args:
+            auditor: has the node, the trust anchors and the options.
+            contents: the files.
+            proofs: the batches that images may belong to, if there is no node.
+            is_strict: whether hidden images, and those in other formats, are audited. They are only named otherwise.
+            on_image: called with each result, and with whether it is that of a file outside shards and tables.
+        """
+        self._auditor = auditor
+        self._contents = contents
+        self._proofs = proofs
+        self._is_strict = is_strict
+        self._on_image = on_image
+        self._labels = LabelComparison(contents)
+        self._parts = {
+            part.id: PartLabels(part.provenance, part.seed) for batch in proofs for part in batch.parts
+        }
+        self._opening = asyncio.Lock()
+        self._counts: Counter[str] = Counter()
+        self._codes: set[int] = set()
+        self._not_tried: dict[str, None] = {}
+        self._further_data: dict[str, str] = {}
+        self._failures: defaultdict[str, list[str]] = defaultdict(list)
+        self._present: defaultdict[bytes, set[int]] = defaultdict(set)
+        """The positions of the images that are there, by the id of every part that has them."""
+        self._chosen: dict[bytes, Provenance] = {}
+        """The parts whose labels the images have."""
+
+    async def run(self) -> LooseAudit:
+        """Audit every image, and then the card."""
+        auditor, contents = self._auditor, self._contents
+        with Regenerator(auditor.client, auditor.policy) as regenerator:
+            for part in (part for batch in self._proofs for part in batch.parts):
+                await regenerator.open_part(part.provenance, part.seed)
+            async with aclosing(map_ahead(partial(self._check, regenerator), self._audits())) as results:
+                async for entry, item in results:
+                    self._count(entry, item)
+        shares, unnamed = await self._shares()
+        terms = [registered_terms(story) for story in self._chosen.values()]
+        card = (
+            await in_thread(check_card, contents, terms)
+            if self._is_strict or contents.columnar
+            else CardCheck()
+        )
+        untied = (row.table.name for _, row in contents.tables.untied)
+        labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
+        if labels.problems or card.problems:
+            self._codes.add(ExitCode.FAILED)
+        return LooseAudit(
+            path=contents.path,
+            network_trusted=auditor.trusted is not None,
+            images=self._counts["images"],
+            tried=self._counts["tried"],
+            reproduced=self._counts["reproduced"],
+            proven=self._counts["proven"],
+            not_tried=tuple(self._not_tried),
+            failures={result: tuple(names) for result, names in self._failures.items()},
+            labels=labels,
+            card=card,
+            not_checked=contents.unchecked_files(()),
+            further_data=self._further_data,
+            shares=shares,
+            unnamed_parts=unnamed,
+            exit_code=ExitCode(most_severe_code(self._codes)),
+        )
+
+    def _decoded(self) -> Iterator[DecodedEntry]:
+        contents = self._contents
+        for item in decode_entries(contents):
+            entry = item.entry
+            is_audited = self._is_strict or entry.is_row or contents.is_in_shard(entry.name)
+            if not is_audited and (entry.is_hidden or entry.is_other_format):
+                contents.not_checked[entry.name] = (
+                    "it is a hidden image" if entry.is_hidden else "it is an image"
+                )
+            else:
+                yield item
+
+    async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited], None]:
+        auditor, prefix, items = self._auditor, self._contents.subject_prefix, self._decoded()
+        if auditor.client is None:
+            index = await in_thread(_ProofIndex, self._proofs, auditor.trusted is not None)
+            results = ((item.entry, index.audit(prefix + item.entry.name, item)) for item in items)
+            while group := await in_thread(lambda: list(islice(results, GROUP_MAX))):
+                for result in group:
+                    yield result
+            return
+        waiting: deque[Entry] = deque()
+
+        def inputs() -> Iterator[AuditInput]:
+            for item in items:
+                waiting.append(replace(item.entry, read=bytes))  # a row's bytes need not wait with it
+                yield AuditInput(name=prefix + item.entry.name, read=partial(_image_of, item))
+
+        audits = audit_each(auditor.client, inputs(), trusted=auditor.trusted, keeper=auditor.keeper)
+        async with aclosing(audits):
+            async for found in audits:
+                entry = waiting.popleft()
+                yield entry, replace(found, problem=ImageProblem.FOREIGN) if entry.is_other_format else found
+
+    async def _check(self, regenerator: Regenerator, pair: tuple[Entry, Audited]) -> tuple[Entry, Audited]:
+        entry, item = pair
+        if item.audit is None or item.problem is not None:
+            return pair
+        audit = await regenerator.check_audit(item.audit)
+        deciding = None if audit.judgement is None else audit.judgement.deciding
+        if audit.result is not Result.VERIFIED or audit.judgement is None or deciding is None:
+            return entry, replace(item, audit=audit)
+        valid = sorted(audit.judgement.claims, key=lambda claim: claim is not deciding)
+        stories = [
+            claim.story for claim in valid if claim.story is not None and claim.result is Result.VERIFIED
+        ]
+        for story in stories:
+            self._present[story.batch].add(story.record_index)
+        story, fit = await self._best_fit(regenerator, entry, stories)
+        self._chosen.setdefault(story.batch, story)
+        self._labels.note(entry.name, entry.rows, fit)
+        if not fit.differences:
+            return entry, replace(item, audit=audit)
+        audit = with_problem(audit, Result.ALTERED, f"its labels were changed: {fit.differences}")
+        return entry, replace(item, audit=audit, problem=ImageProblem.RELABELLED)
+
+    async def _best_fit(
+        self, regenerator: Regenerator, entry: Entry, stories: Sequence[Provenance]
+    ) -> tuple[Provenance, Fit]:
+        """Choose the registration with which an image's labels are compared. The first of `stories` is the deciding one.
+
+        Anybody can register the same pixels again. So another registration can only take the place of the first if it
+        covers at least as many labels, and if its seed, from which those follow, does not give another image.
+        """
+        best, best_fit = stories[0], await self._compare(entry, stories[0])
+        for story in stories[1:] if entry.rows else ():
+            fit = await self._compare(entry, story)
+            more = len(fit.checked) - len(best_fit.checked)
+            is_known = names_portraits(story) or story.author == stories[0].author
+            if (more > 0 and is_known) or (more >= 0 and best_fit.differences and not fit.differences):
+                part = await regenerator.open_part(story)
+                found = await regenerator.check_record(
+                    part, story.record, None, has_pixels=True, is_drawn=True
+                )
+                if found.regenerated is not False:
+                    best, best_fit = story, fit
+        return best, best_fit
+
+    async def _compare(self, entry: Entry, story: Provenance) -> Fit:
+        if story.batch not in self._parts and entry.rows:
+            async with self._opening:
+                if story.batch not in self._parts:
+                    self._parts[story.batch] = PartLabels(story, await self._seed(story))
+        if not entry.rows:
+            return Fit(differences="", checked=frozenset(), obstacles=())
+        stem = f"{story.record.generator_index:08d}"
+        return self._labels.compare(entry.rows, self._parts[story.batch], story.record, stem)
+
+    async def _seed(self, story: Provenance) -> bytes | None:
+        """Return a part's public seed. Without it, the labels that follow from it are named as not checked."""
+        if self._auditor.client is not None and story.header.public and story.header.micro_batch:
+            with suppress(ClientError, DecodeError, CannotRegenerate):
+                return checked_seed(story, await published_seed(self._auditor.client, story.batch))
+        return None
+
+    def _count(self, entry: Entry, item: Audited) -> None:
+        found = None if item.audit is None else item.audit.reproduction
+        self._codes.add(item.exit_code)
+        self._counts["images"] += 1
+        if item.exit_code is not ExitCode.OK:
+            self._failures[_failure_of(item)].append(entry.name)
+        if found is not None:
+            self._counts.update(
+                tried=int(found.regenerated is not None),
+                reproduced=int(bool(found.regenerated)),
+                proven=int(found.is_proven),
+            )
+            if (found.regenerated is None and item.exit_code is ExitCode.OK) or found.error is not None:
+                self._not_tried[found.text] = None
+            if found.further_data is not None:
+                self._further_data[entry.name] = found.further_data
+        if self._on_image is not None:
+            self._on_image(item, not (entry.is_row or self._contents.is_in_shard(entry.name)))
+        if self._auditor.on_progress is not None:
+            total = len(self._contents)
+            self._auditor.on_progress("audit", min(self._counts["images"], total), total)
+
+    async def _shares(self) -> tuple[tuple[BatchShare, ...], int]:
+        """Return how much of each chosen batch is there, and the number of parts whose batches are not named."""
+        shares, named = list[BatchShare](), set[bytes]()
+        for part in sorted(self._chosen, key=lambda part: -len(self._present[part])):
+            if part not in named and len(shares) < BATCHES_NAMED and (batch := await self._batch_of(part)):
+                named.update(item.id for item in batch.parts)
+                shares.append(self._share_of(batch))
+        return tuple(shares), len(self._chosen.keys() - named)
+
+    async def _batch_of(self, part: bytes) -> RegisteredBatch | None:
+        """Return the whole batch of a part, or the part alone if the others are not on the chain."""
+        auditor = self._auditor
+        if auditor.client is None:
+            return next(batch for batch in self._proofs if any(item.id == part for item in batch.parts))
+        for whole in (True, False):
+            with suppress(NotFoundError, BatchPruned):
+                return await read_registered_batch(
+                    auditor.client, part, trusted=auditor.trusted, keeper=auditor.keeper, whole=whole
+                )
+        return None
+
+    def _share_of(self, batch: RegisteredBatch) -> BatchShare:
+        present = {part: self._present.get(part.id, set()) for part in batch.parts}
+        excused = sum(len((part.withdrawn | part.erased) - found) for part, found in present.items())
+        return BatchShare(batch=batch, present=sum(map(len, present.values())), excused=excused)
+
+
+class _ProofIndex:
+    """Finds an image in the batches of proof files."""
+
+    def __init__(self, batches: Sequence[RegisteredBatch], is_trusted: bool) -> None:  # noqa: FBT001 - for in_thread
+        self._is_trusted = is_trusted
+        self._by_pixels: dict[bytes, list[BatchMember]] = {}
+        self._by_file: dict[bytes, BatchMember] = {}
+        for batch in sorted(batches, key=lambda batch: batch.provenance.height):
+            for member in batch.images():
+                self._by_pixels.setdefault(member.record.pixel_hash, []).append(member)
+                self._by_file.setdefault(member.record.file_hash, member)
+
+    def audit(self, name: str, item: DecodedEntry) -> Audited:
+        if item.image is None:
+            problem = ImageProblem.FOREIGN if item.error is None else ImageProblem.UNREADABLE
+            return undecoded(name, problem, OTHER_FORMAT, item.error)
+        image = item.image.without_pixels()
+        members = self._by_pixels.get(image.digest, [])
+        if not members and image.is_lossy and image.file_hash in self._by_file:
+            members = [self._by_file[image.file_hash]]
+        if not members:
+            audit = Audit(
+                result=Result.FAILED,
+                digest=image.digest,
+                image=image,
+                network_trusted=self._is_trusted,
+                claims=(),
+            )
+            return Audited(
+                name=name, audit=with_problem(audit, Result.FAILED, IN_NO_PROOF), problem=ImageProblem.FOREIGN
+            )
+        audits = [member_audit(member, None, image, is_trusted=self._is_trusted) for member in members]
+        if len(audits) == 1:
+            return Audited(name=name, audit=audits[0])
+        claims = tuple(claim for audit in audits for claim in audit.claims)
+        judged = tuple(claim.judged for claim in claims if claim.judged is not None)
+        judgement = judgement_of(judged, deciding_registration(judged))
+        return Audited(
+            name=name, audit=replace(audits[0], result=judgement.result, claims=claims, judgement=judgement)
+        )
+
+
+def _image_of(item: DecodedEntry) -> AuditedImage:
+    if item.image is None:
+        raise item.error or CheckFailedError(OTHER_FORMAT)
+    return item.image
+
+
+def _failure_of(item: Audited) -> str:
+    if item.problem is not None:
+        return item.problem.value
+    if item.audit is None:
+        return (ImageProblem.UNREADABLE if item.exit_code is ExitCode.USAGE else ImageProblem.INVALID).value
+    if item.audit.regenerated is False:
+        return ImageProblem.NOT_REPRODUCED.value
+    return ImageProblem.UNPROVEN.value if item.is_unproven else item.audit.result.value

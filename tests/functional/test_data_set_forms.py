@@ -1,0 +1,273 @@
+"""A data set gets one answer in every form, with a node and without one."""
+
+import gzip
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.media.portraits.labels import requested_columns
+from facechain.media.portraits.options import PortraitOptions
+from facechain.node.client import NodeClient
+from support.chain import PRODUCER, SUBMITTER
+from support.commands import output
+from support.forms import FORMS, LOOSE_FORMS, NAMED_FORMS, rows_of, samples, shard_of, written
+from support.portrait_batches import RECIPE, checkpoint, photograph, register
+from support.smuggling import as_parquet, edit_rows, photo_as, tarred
+from support.submitting import images, serve
+
+FACES, OUT = Path("faces"), Path("out")
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory):
+    """A node with two batches of portraits by two keys, which are fetched into `faces` and `others`."""
+    root = tmp_path_factory.mktemp("network")
+    with pytest.MonkeyPatch.context() as patch:
+        node = serve(patch)
+        try:
+            first = register(node, root / "first", 4)
+            second = register(node, root / "second", 2, first=4, key=PRODUCER)
+            checkpoint(node)
+            with NodeClient(network=node.genesis.network_id.hex(), data_dir=root / "data") as client:
+                client.fetch(first.group, root / "faces")
+                client.fetch(second.group, root / "others")
+            yield SimpleNamespace(node=node, root=root, batches=(first.parts[0].hex(), second.parts[0].hex()))
+        finally:
+            node.__exit__(None, None, None)
+
+
+@pytest.fixture
+def check(network, tmp_path, monkeypatch, capsys, data_dir):
+    """Copy the fetched folders, and return a function that audits and verifies a path, and returns both answers."""
+    monkeypatch.chdir(tmp_path)
+    for name in ("faces", "others"):
+        shutil.copytree(network.root / name, name)
+    trust = ("--trust-network", network.node.genesis.network_id.hex())
+    proofs = [str(network.root / name / "batch.fcproof") for name in ("faces", "others")]
+
+    def both(path, *options, code=0, offline_code=None, all_proofs=False):
+        texts = []
+        for command, expected in (
+            (["audit", str(path)], code),
+            (
+                ["verify", str(path), *proofs[: 1 + all_proofs]],
+                code if offline_code is None else offline_code,
+            ),
+        ):
+            found = run([*command, "--regenerate", *trust, *options])
+            texts.append(" ".join(" ".join(capsys.readouterr()).split()))
+            assert found == expected, texts[-1]
+        return texts
+
+    both.trust = trust
+    return both
+
+
+def drop_first_person():
+    write_metadata(FACES, list(read_metadata(FACES))[2:])
+    for index in range(2):
+        (FACES / f"images/{index:08d}.png").unlink()
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_intact_set_is_proven_and_complete(check, network, form):
+    for text in check(FORMS[form](FACES, OUT)):
+        for fact in (
+            "Proven:",
+            "have their registered labels",
+            "Complete:",
+            network.batches[0],
+            SUBMITTER.public.hex(),
+            "CC BY 4.0",
+        ):
+            assert fact in text
+        assert "Not checked" not in text
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_part_is_proven_and_incomplete(check, form):
+    drop_first_person()
+    path = FORMS[form](FACES, OUT)
+    for text in (*check(path, code=int(form in NAMED_FORMS)), *check(path, "--subset")):
+        assert ("Proven:" in text, "Incomplete: 2 of the 4" in text) == (True, True)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_changed_label_always_fails(check, form):
+    edit_rows(lambda row: row | {"sex": "other"} if row["person"] else row)(FACES)
+    for text in check(FORMS[form](FACES, OUT), "--subset", code=2):
+        assert ("sex is 'other'" in text, "Proven" in text) == (True, False)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_foreign_image_always_fails(check, form):
+    (FACES / "images/00000003.png").write_bytes(photograph())
+    for text in check(
+        FORMS[form](FACES, OUT), "--subset", code=1 if form in LOOSE_FORMS else 2, offline_code=2
+    ):
+        assert "Proven" not in text
+
+
+@pytest.mark.parametrize("form", ["folder", "zip"])
+@pytest.mark.parametrize("tables", ["one", "one for each split"])
+def test_split_set_is_proven_and_moved(check, form, tables):
+    rows = list(read_metadata(FACES))
+    for number, row in enumerate(rows):
+        name = f"{('train', 'val')[number // 2]}/{number}.png"
+        written(FACES / name, (FACES / row["file_name"]).read_bytes())
+        (FACES / row["file_name"]).unlink()
+        row["file_name"] = name if tables == "one" else f"{number}.png"
+    for name in ("README.md", "metadata.jsonl"):
+        (FACES / name).unlink()
+    for folder, own in (
+        {"": rows}.items() if tables == "one" else {"train": rows[:2], "val": rows[2:]}.items()
+    ):
+        write_metadata(FACES / folder, own)
+    path = FORMS[form](FACES, OUT)
+    for text in (*check(path, code=2), *check(path, "--subset")):
+        for fact in ("Proven:", "have their registered labels", "Complete:", "Moved: 4 images"):
+            assert fact in text
+
+
+def test_joined_sets_name_each_batch_with_its_author(check, network):
+    path = written(OUT / "a.parquet", as_parquet(rows_of([*samples(FACES), *samples(Path("others"))[:1]])))
+    for text in check(path, all_proofs=True):
+        for fact in (
+            "Proven:",
+            *network.batches,
+            PRODUCER.public.hex(),
+            "Complete:",
+            "Incomplete: 1 of the 2",
+        ):
+            assert fact in text
+    assert "foreign a.parquet/row 5" in check(path, offline_code=2)[1]
+
+
+def test_table_above_several_batch_folders_is_checked(check, capsys):
+    rows = []
+    for name in ("faces", "others"):
+        shutil.copytree(name, OUT / name)
+        rows += (row | {"file_name": f"{name}/{row['file_name']}"} for row in read_metadata(Path(name)))
+    write_metadata(OUT, rows)
+    written(OUT / "model.ckpt", bytes(range(256)))
+    for text in check(OUT, all_proofs=True):
+        assert (text.count("Proven:"), "beside the batch folders in out: model.ckpt" in text) == (2, True)
+    assert run(["verify", "out", *check.trust]) == 0
+    write_metadata(OUT, [rows[-1] | {"age": "0-2", "sex": "other"}])
+    check(OUT, all_proofs=True, code=2)
+
+
+def test_several_ids_are_their_batches(check, network, capsys):
+    found = output(capsys, "audit", *network.batches, "--out", "a.csv", "--no-regenerate", *check.trust)
+    assert ([batch["id"] for batch in found["batches"]], found["audited"]) == (list(network.batches), 6)
+
+
+@pytest.mark.parametrize("form", ["zip", "Parquet"])
+def test_proof_is_saved_from_any_form(check, capsys, form):
+    path = str(FORMS[form](FACES, OUT))
+    assert (
+        run(["audit", path, "--proof", "saved", *check.trust])
+        == run(["verify", path, "saved", *check.trust])
+        == 0
+    )
+
+
+def test_other_formats_and_paths_in_a_shard_or_table_do_not_pass(check):
+    items = samples(FACES)
+    check(written(OUT / "a.tar", tarred(shard_of(items) | {"a.ppm": photo_as("ppm")})), code=2)
+    check(
+        written(OUT / "a.parquet", as_parquet([row | {"mask": photo_as("ppm")} for row in rows_of(items)])),
+        code=2,
+    )
+    rows = rows_of(items)
+    rows[1]["image"] = {"bytes": None, "path": "/somewhere/a.png"}
+    assert all(
+        "Not checked: b.parquet." in text for text in check(written(OUT / "b.parquet", as_parquet(rows)))
+    )
+
+
+def test_tar_archives_that_were_joined_are_read_and_damaged_ones_refused(check):
+    items = samples(FACES)
+    first, second = tarred(shard_of(items[:2])), tarred(shard_of(items[2:]))
+    assert "Complete:" in check(written(OUT / "a.tar", first + second))[0]
+    for data in (first + photograph("JPEG"), first[:2_000], gzip.compress(first)[:-100]):
+        check(written(OUT / "b.tar", data), code=3)
+
+
+def test_limits_hold_for_tar_and_parquet(check, monkeypatch):
+    nested = tarred({"a.png": photograph()})
+    for _ in range(4):
+        nested = tarred({"a.tar": nested})
+    assert "nested in more than 3 archives" in check(written(OUT / "deep.tar", nested), code=3)[0]
+    for limit in ("INNER_BYTES", "CONTENT_BYTES"):
+        monkeypatch.setattr(f"facechain.media.files.zip_bomb_limits.{limit}", 2**16)
+    assert "safety limit" in check(written(OUT / "a.tgz", tarred({"a.png": bytes(2**22)}, "w:gz")), code=3)[0]
+    repeated = as_parquet([{"image": {"bytes": bytes(2**16), "path": "a.bin"}}] * 400)
+    assert "safety limit" in " ".join(check(written(OUT / "a.parquet", repeated), "--json", code=3))
+
+
+def test_missing_pyarrow_is_named(check, monkeypatch):
+    path = FORMS["Parquet"](FACES, OUT)
+    shutil.copy(path, FACES)
+    monkeypatch.setitem(sys.modules, "pyarrow", None)
+    assert all("extra 'parquet'" in text for text in check(path, code=5))
+    assert all("Not checked: a.parquet." in text for text in check(FACES))
+
+
+def test_labels_of_a_later_registration_do_not_count_if_its_seed_gives_another_image(check, network):
+    options = PortraitOptions.parse(["age=70+"], per_person=2)
+    register(network.node, Path("false"), 2, first=4, options=options.details())
+    items = [
+        (name, data, requested_columns(RECIPE.seed, index, options))
+        for index, (name, data, _) in enumerate(samples(Path("others")), 4)
+    ]
+    check(written(OUT / "a.parquet", as_parquet(rows_of(items))), all_proofs=True, code=2)
+
+
+def test_authors_own_labels_are_compared_where_their_hashes_are_at_hand(
+    keeper, tmp_path, monkeypatch, capsys
+):
+    monkeypatch.chdir(tmp_path)
+    written(
+        images(Path("theirs")) / "labels.csv",
+        b"file,height\n00000000.png,170\n00000001.png,1.5\n00000002.png,\n",
+    )
+    options = ("--images", "theirs", "--model", "other", "--cluster-by", "pixels", "--clusters", "1")
+    assert run(["produce", *options, "--out", "batch", "--key", "sam", "--wait", "1"]) == 0
+    capsys.readouterr()
+
+    def labels(code=0):
+        (found,) = output(capsys, "audit", "out", "--out", "a.csv", code=code)["data_sets"]
+        return found["labels"]
+
+    FORMS["renamed, with CSV"](Path("batch"), OUT)
+    assert (labels()["checked"], sorted(labels()["not_checked"])) == (["cluster"], ["height", "source"])
+    shutil.copy("batch/label-hashes.json", OUT)
+    assert labels()["not_checked"] == []
+    (OUT / "labels.csv").write_bytes((OUT / "labels.csv").read_bytes().replace(b"170", b"171"))
+    assert "is not the registered one" in labels(code=2)["problems"][0]
+
+
+SAVE = """
+import datasets
+faces = datasets.load_dataset("faces", split="train").class_encode_column("sex")
+faces.train_test_split(0.5, seed=1).save_to_disk("saved")
+datasets.load_from_disk("saved")["test"].to_parquet("test.parquet")
+"""
+
+
+def test_files_that_datasets_writes_are_proven(check, tmp_path):
+    offline = {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
+    subprocess.run([sys.executable, "-c", SAVE], env=os.environ | offline, check=True, capture_output=True)
+    for path, state in (("saved", "Complete:"), ("test.parquet", "Incomplete: 2 of the 4")):
+        for text in check(path):
+            assert ("Proven:" in text, state in text, "not checked" in text.lower()) == (True, True, False), (
+                text
+            )
