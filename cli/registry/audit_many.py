@@ -42,6 +42,8 @@ _CHECKSUM_LINE: Final = re.compile(
     r"\\?(?:([0-9a-f]{64})[ \t].+|SHA(?:2-)?256 ?\(.*\) ?= ([0-9a-f]{64}))", re.IGNORECASE
 )
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
+IDS_MAX: Final = 256
+"""In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
 """The size limit of a list of images to audit that is read from standard input. It allows two million hashes."""
@@ -209,7 +211,12 @@ class AuditRun:
             async with aclosing(regenerate_each(client, audits, self.policy)) as results:
                 async for item in results:
                     audit = item.audit
-                    is_unknown = audit is not None and audit.image is None and not audit.claims
+                    is_unknown = (
+                        audit is not None
+                        and audit.image is None
+                        and not audit.claims
+                        and len(given) <= IDS_MAX
+                    )
                     if (
                         audit
                         and is_unknown

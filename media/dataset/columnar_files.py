@@ -22,6 +22,7 @@ from .forms import ARROW_FILE_START, PARQUET_START
 
 ROWS_AT_ONCE: Final = 16
 
+_SPLIT_IT: Final = "split it into smaller parts"
 _BUFFER_BYTES: Final = 2**20
 
 
@@ -57,25 +58,27 @@ def describe_columnar(file: IO[bytes], what: str) -> ColumnarFile:
         else:
             schema, batches = _open_arrow(file)
             rows = sum(batch.num_rows for batch in batches)
-        return ColumnarFile(rows=rows, has_files=any(_can_hold_bytes(column.type) for column in schema))
+        return ColumnarFile(rows=rows, has_files=_has_files(schema))
 
 
 def read_rows(file: IO[bytes], what: str, budget: NestingBudget) -> Iterator[Row]:
-    """Yield the rows of a file, which count against `budget` like the files of a nested archive.
+    """Yield the rows of a file, which count against `budget` like the contents of a nested archive.
 
     Raises:
         FileRejected: the file is damaged, or exceeds a limit.
     """
     with _reading(what):
         if (parquet := _open_parquet(file)) is not None:
-            _check_declared_sizes(parquet.metadata, what, file.seek(0, os.SEEK_END))
-            schema, batches = parquet.schema_arrow, parquet.iter_batches(ROWS_AT_ONCE, use_threads=False)
+            rows = _rows_at_once(parquet.metadata, what, file.seek(0, os.SEEK_END))
+            schema, batches = parquet.schema_arrow, parquet.iter_batches(rows, use_threads=False)
         else:
             schema, batches = _open_arrow(file)
-        classes = _class_names(schema.metadata or {})
+        classes, has_files, count = _class_names(schema.metadata or {}), _has_files(schema), 0
         for batch in batches:
             batch.validate(full=True)
-            budget.add_contents(files=batch.num_rows, size_bytes=batch.nbytes)
+            count += batch.num_rows
+            _check_rows(count, what)
+            budget.add_contents(files=batch.num_rows if has_files else 0, size_bytes=batch.nbytes)
             for start in range(0, batch.num_rows, ROWS_AT_ONCE):
                 yield from (_row(values, classes) for values in batch.slice(start, ROWS_AT_ONCE).to_pylist())
 
@@ -118,17 +121,28 @@ def _open_arrow(file: IO[bytes]) -> tuple[Any, Iterator[Any]]:
     return reader.schema, map(reader.get_batch, range(reader.num_record_batches))
 
 
-def _check_declared_sizes(metadata: Any, what: str, file_bytes: int) -> None:
-    """Refuse a Parquet file that says itself that it unpacks to too much, before any of it is unpacked."""
+def _rows_at_once(metadata: Any, what: str, file_bytes: int) -> int:
+    """Return how many rows of a Parquet file to unpack together. Refuse one that declares too much, before unpacking."""
+    _check_rows(metadata.num_rows, what)
     sizes = [metadata.row_group(number).total_byte_size for number in range(metadata.num_row_groups)]
-    if metadata.num_rows > FILES_MAX or max(sizes, default=0) > MAX_NESTED_BYTES:
+    if max(sizes, default=0) > MAX_NESTED_BYTES:
         raise FileRejected(
-            f"{what} has more than {FILES_MAX:,} rows, or a row group of more than {MAX_NESTED_BYTES:,} bytes",
-            advice="split it into smaller parts",
+            f"{what} has a row group of more than {MAX_NESTED_BYTES:,} bytes", advice=_SPLIT_IT
         )
     alone = NestingBudget()
     alone.add_outer(file_bytes)
-    alone.add_contents(files=metadata.num_rows, size_bytes=sum(sizes))
+    alone.add_contents(files=0, size_bytes=sum(sizes))
+    # Images hardly compress. In a file that does, every row could repeat one huge value.
+    return ROWS_AT_ONCE if sum(sizes) < ROWS_AT_ONCE * file_bytes else 1
+
+
+def _check_rows(count: int, what: str) -> None:
+    if count > FILES_MAX:
+        raise FileRejected(f"{what} has more than {FILES_MAX:,} rows", advice=_SPLIT_IT)
+
+
+def _has_files(schema: Any) -> bool:
+    return any(_can_hold_bytes(column.type) for column in schema)
 
 
 def _can_hold_bytes(kind: Any) -> bool:

@@ -47,10 +47,10 @@ def kind_of(name: str, file: IO[bytes]) -> FileKind:
     head = file.read(BLOCK_BYTES)
     if format_of(head) is not None:
         return FileKind.IMAGE
+    if head and pillow_decodes(file):
+        return FileKind.OTHER_IMAGE
     if is_columnar(name, head):
         return FileKind.COLUMNAR
-    if head and _pillow_decodes(file):
-        return FileKind.OTHER_IMAGE
     if is_litter(name) and not (head.startswith((*ARCHIVE_STARTS, GZIP_START)) or is_tar(head)):
         return FileKind.LITTER
     return FileKind.TEXT if not _TEXT_IMAGE.match(head) and _is_plain_text(file, head) else FileKind.UNKNOWN
@@ -61,7 +61,8 @@ def holds_image(text: bytes) -> bool:
     return any(start in text for start in _IMAGES_IN_TEXT)
 
 
-def _pillow_decodes(file: IO[bytes]) -> bool:
+def pillow_decodes(file: IO[bytes]) -> bool:
+    """Return whether Pillow gets an image from a file, in any of its formats."""
     from PIL import Image
 
     file.seek(0)

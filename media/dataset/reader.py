@@ -30,7 +30,7 @@ from ..files.zip_bomb_limits import NestingBudget
 from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from . import layout
 from .columnar_files import Row, describe_columnar, read_rows
-from .file_kinds import FileKind, holds_image, kind_of
+from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
 from .forms import is_columnar_file
 from .label_tables import TABLE_SUFFIXES, LabelRow, LabelTable, LabelTables, read_sidecar, sidecar_names
 from .layout import IMAGES, BatchLocation, find_batches, outermost
@@ -394,7 +394,7 @@ def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> It
     if is_columnar_file(path):
         yield DataSet(path, _OneFile(path, error), budget)
         return
-    with open_everything(path, budget, error=error) as source:
+    with open_everything(path, budget, is_image=pillow_decodes, error=error) as source:
         yield DataSet(path, source, budget)
 
 

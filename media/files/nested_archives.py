@@ -88,16 +88,22 @@ def open_container(
 
 @contextmanager
 def open_everything(
-    path: Path, budget: NestingBudget, *, error: type[FileRejected]
+    path: Path, budget: NestingBudget, *, is_image: Callable[[IO[bytes]], bool], error: type[FileRejected]
 ) -> Iterator[StreamSource]:
     """Open a folder, zip archive or tar archive with all that it holds: hidden files, and archives of both kinds.
 
     Links to files are followed, and damaged inner archives are kept, as `open_container` describes. The archives
-    count against `budget`.
+    count against `budget`. An inner archive for which `is_image` is true stays a file, since a file can be both.
     """
     with ExitStack() as stack:
         opener = _ArchiveOpener(
-            root=path, stack=stack, keep_broken=True, everything=True, budget=budget, error=error
+            root=path,
+            stack=stack,
+            keep_broken=True,
+            everything=True,
+            is_image=is_image,
+            budget=budget,
+            error=error,
         )
         root: _Listed
         if path.is_dir():
@@ -159,6 +165,7 @@ class _ArchiveOpener:
     lenient: bool = False
     everything: bool = False
     """Whether hidden files are listed, and tar archives are opened."""
+    is_image: Callable[[IO[bytes]], bool] | None = None
     budget: NestingBudget = field(default_factory=NestingBudget)
 
     def __post_init__(self) -> None:
@@ -241,7 +248,13 @@ class _ArchiveOpener:
                 self.budget.reserve(map(source.size_of, names))
             except ArchiveUnreadable as cause:
                 raise self._refusal(str(self.root), cause) from cause
-        return names
+        return [name for name in names if not self._is_also_an_image(source, name)]
+
+    def _is_also_an_image(self, source: _Listed, name: str) -> bool:
+        if self.is_image is not None:
+            with suppress(FileRejected), source.open(name) as file:
+                return self.is_image(file)
+        return False
 
     def _expand_member(self, source: _Listed, name: str, depth: int) -> StreamSource | FileRejected:
         try:

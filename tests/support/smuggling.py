@@ -134,6 +134,7 @@ FAILING = {
     "a hidden image": add(".cache/images/0.png", photograph),
     "a hidden image in a zip": add("more.zip", lambda: zipped({".cache/0.png": photograph()})),
     "a hidden zip": add(".more.zip", lambda: zipped({"0.png": photograph()})),
+    "an image that is a zip too": add("notes.zip", lambda: photo_as("ppm") + zipped({"notes.txt": b"none"})),
     "a tar": add("images/shard-000.tar", lambda: tarred({"0.jpg": photograph("JPEG")})),
     "a compressed tar": add("more.tgz", lambda: tarred({"0.jpg": photograph("JPEG")}, "w:gz")),
     "Parquet": add(
