@@ -34,8 +34,8 @@ MARGIN, SCALE = 0.2, 20
 """The parameters of the CosFace loss (Wang et al. 2018)."""
 RATE, DECAY = 0.06, 7
 """The highest learning rate, and the weight decay times the square root of the number of steps."""
-CONTINUED_RATE = 0.015
-"""The highest learning rate of a network that has learned already. At `RATE`, it would forget the portraits."""
+CONTINUED_RATE, CONTINUED_IMAGES = 0.015, 3000
+"""The highest learning rate of a network that has learned already. With fewer images, it is lower in proportion."""
 SAVE_IMAGES, SAVE_STEPS = 2000, 100
 DEVICE = "cuda" if torch.cuda.is_available() else "cpu"
 
@@ -202,7 +202,7 @@ def train(network, images, people, epochs, checkpoint, *, continued=False):
     if continued:  # each person's centre starts where the network sees that person already
         sums = torch.zeros_like(centres.weight).index_add(0, people.to(DEVICE), describe(network, images))
         centres.weight.data = functional.normalize(sums)
-    rate = CONTINUED_RATE if continued else RATE
+    rate = CONTINUED_RATE * min(1, len(images) / CONTINUED_IMAGES) if continued else RATE
     per_epoch = -(-len(images) // BATCH)
     done, steps = 0, epochs * per_epoch
     decay = DECAY / max(steps, 1) ** 0.5
@@ -310,7 +310,7 @@ def parse_options(arguments):
     add("--variety", default="high", help="default: %(default)s")
     add("--epochs", type=int, default=6, help="with 0, only --real is learned; default: %(default)s")
     add("--real", type=Path, help="continue on these photographs, which have a subfolder for each person")
-    add("--real-epochs", type=int, default=12, help="default: %(default)s")
+    add("--real-epochs", type=int, default=8, help="default: %(default)s")
     add("--width", type=int, default=16, help="channels of the first layer; default: %(default)s")
     add(
         "--side",
