@@ -84,7 +84,7 @@ _SECTIONS: Final = {
         "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
         "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
         "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
-        "cli.production.privacy_report:privacy_report": "Test what a generator reveals about its training faces.",
+        "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
         "cli.production.paper_report:report": "Write a page with the paper's tables and figures for a run.",

@@ -5,17 +5,31 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ..common.generator_choice import is_given
 from ..common.generator_options import device_option, load_faces
-from ..common.options import Command, add_options, examples, json_option, path_option
+from ..common.options import (
+    Command,
+    LongNameOption,
+    add_options,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    path_option,
+)
 from ..common.output import columns, emit, facts, say
 from ..errors import UsageError
+from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
     from ...gan.model.config import TrainingConfig
     from ...gan.privacy.attack_metrics import Attack, OperatingPoint
     from ...gan.privacy.report import PrivacyReport
+    from ...node.settings.data_dir import DataDir
 
 UNITS = ("image", "identity")
+_FOR_RUNS = ("generated", "probes", "verifier")
+_FOR_SETS = ("sheet", "folders_are_people")
 
 
 def dp_options(command: Command) -> Command:
@@ -87,14 +101,40 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     epilog=examples(
         "facechain privacy-report run --data faces.zip",
         "facechain privacy-report run --data faces.zip --generated 10000 --probes 20000 --json",
+        "facechain privacy-report batch --data faces.zip --recognizer arcface.onnx",
     )
 )
-@click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.argument("run", metavar="RUN|SET", type=click.Path(path_type=Path, exists=True))
 @path_option(
     "--data",
     exists=True,
     required=True,
-    help="The data set the run was trained on; its held-out people are the non-members.",
+    help="The real faces. For a run, the data set it was trained on; its held-out people are the non-members.",
+)
+@file_option(
+    "--recognizer",
+    exists=True,
+    default=None,
+    help="Check a finished set with this face recogniser of your own: an ONNX file in ArcFace's form.",
+)
+@file_option(
+    "--detector",
+    exists=True,
+    default=None,
+    help="The file of the face detector YuNet, for --recognizer. [default: downloaded once from huggingface.co]",
+)
+@file_option(
+    "--sheet",
+    cls=LongNameOption,
+    default=None,
+    help="PNG file for a set's closest pairs, which show real people. [default: in the data directory's folder "
+    "'operator-only']",
+)
+@click.option(
+    "--folders-are-people/--no-folders-are-people",
+    default=None,
+    help="Whether each subfolder of the set is one person, if no table names the people. [default: guessed from "
+    "their names]",
 )
 @click.option(
     "--generated", type=click.IntRange(1), default=2_000, help="Images to generate and compare with."
@@ -118,23 +158,47 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     "It takes about 10 ms for each face in the data set.",
 )
 @device_option
+@data_dir_option
 @json_option
 def privacy_report(
     *,
     run: Path,
     data: Path,
+    recognizer: Path | None,
+    detector: Path | None,
+    sheet: Path | None,
+    folders_are_people: bool | None,
     generated: int,
     probes: int,
     false_match_rate: float,
     verifier: bool,
     device: str,
+    data_dir: "DataDir",
     as_json: bool,
 ) -> None:
-    """Test what a generator reveals about its training faces.
+    """Test whether a generator or a set reveals real people.
 
-    The command runs privacy attacks, and adds their summary figures to RUN/stage.json. It also writes a sheet
-    of the nearest training faces to RUN/operator-only. That sheet shows real people, so do not share it.
+    For a training RUN, the command runs privacy attacks, and adds their summary figures to RUN/stage.json. It also
+    writes a sheet of the nearest training faces to RUN/operator-only.
+
+    With --recognizer, it checks a SET: a folder or zip archive of synthetic faces from any source. It names the
+    images that match a real person, says what chance would give, and changes nothing in the set.
+
+    The sheets show real people, so do not share them.
     """
+    _check_mode(run, is_set=recognizer is not None)
+    if recognizer is not None:
+        check_set(
+            run,
+            data=data,
+            recognizer=recognizer,
+            detector=detector,
+            false_match_rate=false_match_rate,
+            sheet=sheet or default_sheet(data_dir, run),
+            folders_are_people=folders_are_people,
+            as_json=as_json,
+        )
+        return
     from ...gan.device import open_device
     from ...gan.model.checkpoints import GENERATOR_FILE, load_generator
     from ...gan.privacy.report import ReportOptions, data_of_run, report_on
@@ -155,6 +219,31 @@ def privacy_report(
     emit(report.to_json(), as_json=as_json, lines=_lines(report))
     for warning in report.person.warnings:
         say(f"warning: {warning}")
+
+
+def _check_mode(path: Path, *, is_set: bool) -> None:
+    """Refuse a path or an option that belongs to the other kind of report."""
+    is_run = any(path.glob("generator.*")) and (path / "checkpoints").is_dir()
+    if is_set and is_run:
+        raise UsageError(
+            f"--recognizer checks a set of images, and {path} is a training run",
+            advice="make a set with `facechain generate`, or leave out --recognizer",
+        )
+    if not is_set and not any(path.glob("generator.*")) and (path.is_file() or _has_images(path)):
+        raise UsageError(
+            f"{path} is not a training run", advice="to check a set of images, add --recognizer FILE.onnx"
+        )
+    for name in filter(is_given, _FOR_RUNS if is_set else _FOR_SETS):
+        raise UsageError(
+            f"--{name.replace('_', '-')} is for {'a training run' if is_set else 'a set, with --recognizer'}",
+            advice="leave it out",
+        )
+
+
+def _has_images(folder: Path) -> bool:
+    from ...media.formats.identification import SUFFIXES
+
+    return any(file.suffix.lower() in SUFFIXES for file in folder.rglob("*"))
 
 
 def _lines(report: "PrivacyReport") -> list[str]:

@@ -20,13 +20,14 @@ from ..common.options import (
     bundle_options,
     data_dir_option,
     examples,
+    file_option,
     json_option,
     passphrase_file_option,
     path_option,
     wait_options,
 )
 from ..common.output import emit, facts, say
-from ..common.progress import bars, progress_bar
+from ..common.progress import bars
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.stop_signals import until_stopped
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
@@ -74,14 +75,21 @@ class _FilterOptions:
     filter_kind: str
     false_match_rate: float
     holdout_share: float
+    recognizer: Path | None
 
     def __post_init__(self) -> None:
         if self.faces is None and self.filter_kind != "pixels":
             raise UsageError(
                 f"--filter {self.filter_kind} has no faces to compare with. Name the training set with --reference FACES."
             )
+        if self.recognizer is not None and self.faces is None:
+            raise UsageError(
+                "--recognizer has no faces to compare with. Name the training set with --reference FACES."
+            )
+        if self.recognizer is not None and self.filter_kind != "pixels":
+            raise UsageError("--recognizer takes the place of --filter face", advice="give only one of them")
 
-    def for_source(self, source: "BatchSource") -> "ReferenceFaces | None":
+    def for_source(self, source: "BatchSource", detector: Path | None) -> "ReferenceFaces | None":
         if self.faces is None:
             return None
         return source.reference_faces(
@@ -89,6 +97,8 @@ class _FilterOptions:
             kind=self.filter_kind,
             false_match_rate=self.false_match_rate,
             holdout_share=self.holdout_share,
+            recognizer=self.recognizer,
+            detector=detector,
         )
 
 
@@ -164,7 +174,13 @@ class _ProducerOptions:
             "--model-weights",
             "--terms",
         ],
-        "Release filter": ["--reference", "--filter", "--false-match-rate", "--holdout-share"],
+        "Release filter": [
+            "--reference",
+            "--filter",
+            "--recognizer",
+            "--false-match-rate",
+            "--holdout-share",
+        ],
         "Clusters": [
             "--clusters",
             "--cluster-by",
@@ -260,6 +276,13 @@ class _ProducerOptions:
     default="pixels",
     help="How the release filter compares: 'pixels' finds copies of a photograph; 'face' is slower and recognises "
     "more other images of the same person, but misses noisy copies (extra 'face').",
+)
+@file_option(
+    "--recognizer",
+    exists=True,
+    default=None,
+    help="ONNX file of your own face recogniser, in ArcFace's form. The release filter then compares people with it, "
+    "and pixels only to find copies. It finds the faces with --detector.",
 )
 @click.option(
     "--store",
@@ -390,7 +413,7 @@ def _open_producer(
     description = BatchDescription.of(
         source,
         asked.options(source, choice),
-        reference=making.reference.for_source(source),
+        reference=making.reference.for_source(source, asked.clustering.detector),
         additions=tuple(name for name, value in additions.items() if value),
         device=choice.device,
         store_url=store.url,
@@ -420,8 +443,8 @@ def _open_producer(
             fit_clusters=fit_default_clusters,
             on_message=say,
         )
-        with progress_bar(None, "decode", quiet=description.reference is None) as advance:
-            producer = producer.with_filter(lambda _: advance(1))
+        with bars(quiet=description.reference is None) as report:
+            producer = producer.with_filter(lambda done: report("decode", done, None), report)
         yield producer
 
 
@@ -522,7 +545,7 @@ def _report(
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]
     result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
-    result |= {"blank": batch.blank, "names_file": batch.names_file}
+    result |= {"blank": batch.blank, "names_file": batch.names_file, "without_face": batch.without_face}
     emit(result, as_json=as_json, lines=lines)
 
 

@@ -3,8 +3,8 @@
 `producer` is the entry point. It takes a `description` of the batch, keeps a private seed in `seed_store`, and
 continues an `unfinished_run`. `produce` renders the generator's images number 0, 1, 2 and so on as candidates, and
 `selection` keeps those that pass the release filter and are not duplicates. A GAN can memorise its training
-images, so the release filter (`release_filter`, `face_recognition_filter`) rejects every candidate that is
-too similar to a training face. Its threshold is calibrated on held-out people.
+images, so the release filter (`release_filter`, `face_recognition_filter`, `recognizer_filter`) rejects every
+candidate that is too similar to a training face. Its threshold is calibrated on held-out people.
 
 The remaining images are clustered, optionally watermarked, encoded as PNG and hashed. `folder` writes them
 with the records that go on the chain, `provenance` adds a stage record for each step, `data_set` makes the folder a data

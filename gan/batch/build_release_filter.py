@@ -6,18 +6,27 @@ The same data set always gives the same filter, so that all worker processes mak
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, TypeAlias
 
 import numpy as np
 from threadpoolctl import threadpool_limits
 
+from ...media.anonymization.detection import yunet
 from ..data.datasets import FaceSet, open_dataset, split_by_identity
 from ..data.face_framing import SquareCrop
 from ..data.identities import PeopleRule, PeopleSource
+from ..data.thumbnails import THUMBNAIL_SIDE
+from ..errors import FilterError
 from ..faces.training_framing import portrait_views
+from ..recognition.face_reader import FaceReader, sample_images
+from ..recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
+from ..recognition.real_people import Progress
+from .recognizer_filter import RecognizerFilter
 from .release_filter import ReferenceFilter, compared_side
+
+CalibratedFilter: TypeAlias = ReferenceFilter | RecognizerFilter
 
 FACE_SIDE_MAX = 256
 """The largest size at which real faces are kept for the face recogniser, which sees 150 pixels of each."""
@@ -44,6 +53,25 @@ def reference_resolution(side: int, kind: str = "pixels") -> int:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RecognizerFiles:
+    """The files with which a release filter finds and compares faces."""
+
+    recognizer: Path
+    detector: Path | None
+    """YuNet's file. By default it is downloaded once."""
+    images: Path | None = None
+    """The folder or archive of the images that will be checked, if there is one. It shows their framing."""
+
+    def open_reader(self, *, is_for_portraits: bool) -> FaceReader:
+        """Load both networks, and find out how much of a face the checked images show."""
+        recognizer = OnnxRecognizer(self.recognizer)
+        reader = FaceReader(recognizer=recognizer, detector=yunet.open_detector(self.detector).network)
+        if is_for_portraits:
+            return replace(reader, window=PORTRAIT_WINDOW)
+        return replace(reader, window=reader.window_of(sample_images(self.images) if self.images else ()))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReferenceFaces:
     """Describes a release filter: where the real faces are, how the model saw them, and how they are compared."""
 
@@ -59,15 +87,26 @@ class ReferenceFaces:
     """What the training run of a portrait generator cut out of its images, if that is recorded."""
     training_digest: str | None
     """The digest of the data set to which `crop` belongs, if that is recorded."""
+    recognition: RecognizerFiles | None = field(default=None, compare=False)
+    """The user's recogniser, which takes the place of `kind`. It may move, since the filter's digest covers its hash."""
 
-    def open_filter(self, on_image: Callable[[int], object] | None = None) -> ReferenceFilter:
-        """Read the faces and build the filter. `on_image` is called with the number of images read so far."""
+    def open_filter(
+        self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
+    ) -> CalibratedFilter:
+        """Read the faces and build the filter.
+
+        `on_image` is called with the number of images read so far, and `on_progress` during a recogniser's work.
+        """
+        if self.recognition is None:
+            return self.open_built_in_filter(on_image)
+        return self.open_recognizer_filter(on_image, on_progress)
+
+    def open_built_in_filter(self, on_image: Callable[[int], object] | None = None) -> ReferenceFilter:
+        """Do what `open_filter` does, with the comparison that `kind` names."""
         faces = open_dataset(
             self.path, resolution=reference_resolution(self.resolution, self.kind), progress=on_image
         )
-        views = (
-            portrait_views(self.path, faces, self.crop, self.training_digest) if self.is_for_portraits else []
-        )
+        views = self._views(faces)
         release_filter = calibrate_filter(
             views[0] if views else faces,
             holdout_share=self.holdout_share,
@@ -82,13 +121,43 @@ class ReferenceFaces:
             release_filter.warnings.append(UNKNOWN_FRAMING)
         return release_filter
 
+    def open_recognizer_filter(
+        self, on_image: Callable[[int], object] | None, on_progress: Progress
+    ) -> RecognizerFilter:
+        """Do what `open_filter` does, with the user's recogniser."""
+        if self.recognition is None:
+            raise FilterError("no recogniser is named")
+        reader = self.recognition.open_reader(is_for_portraits=self.is_for_portraits)
+        faces = open_dataset(self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image)
+        with threadpool_limits(limits=1):
+            return RecognizerFilter(
+                reader,
+                self.path,
+                self._views(faces) or [faces],
+                calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
+                false_match_rate=self.false_match_rate,
+                on_progress=on_progress,
+            )
+
+    def _views(self, faces: FaceSet) -> list[FaceSet]:
+        return (
+            portrait_views(self.path, faces, self.crop, self.training_digest) if self.is_for_portraits else []
+        )
+
     def to_json(self) -> dict[str, Any]:
-        return asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
+        saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
+        if files := saved.pop("recognition"):
+            saved["recognition"] = {name: path and str(path) for name, path in files.items()}
+        return saved
 
     @classmethod
     def from_json(cls, saved: Mapping[str, Any]) -> Self:
         values = dict(saved, path=Path(saved["path"]), people=PeopleRule(saved["people"]))
         values["crop"] = saved["crop"] and SquareCrop.parse(saved["crop"])
+        if files := saved.get("recognition"):
+            values["recognition"] = RecognizerFiles(
+                **{name: path and Path(path) for name, path in files.items()}
+            )
         return cls(**values)
 
 
@@ -117,7 +186,7 @@ def open_reference_filter(
         is_for_portraits=is_for_portraits,
         crop=crop,
         training_digest=None,
-    ).open_filter()
+    ).open_built_in_filter()
 
 
 def calibrate_filter(

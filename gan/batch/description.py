@@ -21,10 +21,10 @@ from ..faces.generation import AnyGenerator, Renderer
 from ..faces.load_generator import file_digest, find_built_in, open_any_generator
 from ..faces.portrait_options import PortraitOptions
 from ..provenance_records import make_details
-from .build_release_filter import ReferenceFaces
+from ..recognition.real_people import Progress
+from .build_release_filter import CalibratedFilter, ReferenceFaces
 from .image_folder import FolderReader, ImageFolder
 from .provenance import ProduceOptions
-from .release_filter import ReferenceFilter
 from .source import BatchSource
 
 if TYPE_CHECKING:
@@ -92,13 +92,15 @@ class BatchDescription:
             loaded = open_same_generator(self.source, bytes.fromhex(self.generator_sha256 or ""))
         return open_renderer(loaded, self.options, device=self.device, workers=workers)
 
-    def open_filter(self, on_image: Callable[[int], object] | None = None) -> ReferenceFilter | None:
+    def open_filter(
+        self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
+    ) -> CalibratedFilter | None:
         """Read the reference faces and build the release filter, if the batch has one.
 
         Raises:
             FilterError: the faces are not those that `reference_digest` names, or too few.
         """
-        release_filter = None if self.reference is None else self.reference.open_filter(on_image)
+        release_filter = None if self.reference is None else self.reference.open_filter(on_image, on_progress)
         check_same_faces(release_filter, self.reference_digest)
         return release_filter
 
@@ -118,6 +120,8 @@ class BatchDescription:
             parts += (f"--{name.replace('_', '-')} {value}" for name, value in chosen.items())
         if self.reference is not None:
             parts.append(f"--reference {self.reference.path}")
+            if self.reference.recognition is not None:
+                parts.append(f"--recognizer {self.reference.recognition.recognizer}")
         return ", ".join([*parts, *self.additions])
 
     def to_json(self) -> dict[str, Any]:
@@ -175,7 +179,7 @@ def check_same_faces(release_filter: object, digest: str | None) -> None:
     if digest not in {None, getattr(release_filter, "reference_digest", None)}:
         raise FilterError(
             "a Ray worker has other reference faces than those that the release filter records",
-            hint="copy the same data set to every worker",
+            hint="copy the same data set, and any --recognizer, to every worker",
         )
 
 

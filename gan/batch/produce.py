@@ -47,6 +47,7 @@ from .image_folder import ImageFolder
 from .image_spool import ImageSpool, chunks, open_spool
 from .imagestore import ImageStore
 from .provenance import ProduceOptions, describe_batch
+from .recognizer_filter import RecognizerFilter
 from .release_filter import ReleaseFilter
 from .selection import Progress, Selection, select_images
 
@@ -87,6 +88,8 @@ class ProducedBatch:
     """The files of a folder that were dropped because they have a single colour."""
     names_file: str | None = None
     """Where a `BatchProducer` kept the names that a private batch from a folder omits."""
+    without_face: Sequence[str] = ()
+    """The images that passed a filter with a recogniser by their pixels alone, because no face was found in them."""
 
 
 def produce(
@@ -237,7 +240,8 @@ class _Job:
         selection, clustering = selection.without(withheld), clustering.without(withheld)
         encoded = encoded or self._write_images(folder, engine, selection)
         labels, training = clustering.labels.tolist(), training_record(self.model_stages)
-        facts = self._facts(encoded, selection, clustering)
+        without_face = self._without_face(selection)
+        facts = self._facts(encoded, selection, clustering, without_face)
         write_records(folder, encoded, labels=labels, facts=facts)
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
@@ -270,7 +274,22 @@ class _Job:
             names_file=keep_names(selection.indices),
             device=selection.computed_by.get("device"),
             blank=[self.declared.names[index] for index in selection.blank] if self.declared else (),
+            without_face=without_face,
         )
+
+    def _without_face(self, selection: Selection) -> list[str]:
+        """Name the chosen images that a recogniser could not compare.
+
+        They are sought again here, because a Ray worker or an earlier run may have filtered them.
+        """
+        if not isinstance(self.release_filter, RecognizerFilter):
+            return []
+        reader, names = self.release_filter.reader, []
+        for place, index in enumerate(selection.indices):
+            if reader.find(selection.images[place]) is None:
+                names.append(self.declared.names[index] if self.declared else image_name(index))
+            self.on_progress("find faces", place + 1, len(selection.indices))
+        return names
 
     def _write_images(self, folder: Path, engine: Engine, selection: Selection) -> EncodedImages:
         """Watermark, encode, store and write the images, a few at a time. Return their hashes without the files."""
@@ -298,7 +317,13 @@ class _Job:
                     self.without_watermark -= 1
         return images
 
-    def _facts(self, encoded: EncodedImages, selection: Selection, clustering: Clustering) -> BatchFacts:
+    def _facts(
+        self,
+        encoded: EncodedImages,
+        selection: Selection,
+        clustering: Clustering,
+        without_face: Sequence[str],
+    ) -> BatchFacts:
         options, has_watermarks = self.options, self.watermarks is not None
         stages = describe_batch(
             encoded=encoded,
@@ -310,6 +335,7 @@ class _Job:
             device=self.device,
             release_filter=self.release_filter,
             has_watermarks=has_watermarks,
+            without_face=len(without_face),
         )
         return BatchFacts(
             public=options.public,

@@ -21,6 +21,8 @@ from ...consensus.latent_vectors import SEED_BYTES
 from ...consensus.statement import seed_commitment
 from ...media.watermark.interface import Watermarks
 from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
+from ..recognition.real_people import Progress as OpenProgress
+from .build_release_filter import CalibratedFilter
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
 from .folder import Mark, check_new
@@ -29,7 +31,7 @@ from .imagestore import ImageStore
 from .private_names import keep_names
 from .produce import FitClusters, ProducedBatch, produce
 from .ray_engine import open_ray_engine
-from .release_filter import ReferenceFilter
+from .recognizer_filter import no_face_warning
 from .seed_store import SeedStore, SeedUse, has_private_batch
 from .selection import Progress
 from .source import BatchSource
@@ -55,7 +57,7 @@ class BatchProducer:
     """Where to keep the names that a private batch from a folder omits."""
     draws_seeds: bool
     """Whether each batch that has a seed gets a random one, in place of the description's."""
-    release_filter: ReferenceFilter | None = None
+    release_filter: CalibratedFilter | None = None
     """Set by `with_filter`."""
     store: ImageStore | None = None
     is_on_ray: bool = False
@@ -81,9 +83,11 @@ class BatchProducer:
         """Whether a batch depends on a seed that goes on the chain, or whose hash does."""
         return self.source.generator is not None or self.watermarks is not None
 
-    def with_filter(self, on_image: Callable[[int], object] | None = None) -> Self:
+    def with_filter(
+        self, on_image: Callable[[int], object] | None = None, on_progress: OpenProgress = lambda *_: None
+    ) -> Self:
         """Return this producer with the description's release filter opened. Otherwise each batch opens it anew."""
-        release_filter = self.release_filter or self.description.open_filter(on_image)
+        release_filter = self.release_filter or self.description.open_filter(on_image, on_progress)
         digest = None if release_filter is None else release_filter.reference_digest
         description = replace(self.description, reference_digest=digest)
         return replace(self, description=description, release_filter=release_filter)
@@ -126,6 +130,8 @@ class BatchProducer:
         if batch.blank:
             shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
             self.on_message(f"warning: blank images are left out ({len(batch.blank):,}): {shown}")
+        if batch.without_face:
+            self.on_message(f"warning: {no_face_warning(batch.without_face)}")
         if self.notes_seed_use and batch.next_first is not None:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)

@@ -108,6 +108,7 @@ def describe_batch(
     device: Device | str,
     release_filter: ReleaseFilter | None,
     has_watermarks: bool = False,
+    without_face: int = 0,
 ) -> tuple[StageRecord, ...]:
     """Return the provenance records that say how a batch was made, in the order in which they must be submitted.
 
@@ -143,6 +144,8 @@ def describe_batch(
     added = [make_record(StageType.GENERATION, name, facts, source=model, artifact=manifest)]
     if release_filter is not None:
         facts = {**release_filter.facts(), "candidates": selection.candidates, "rejected": selection.rejected}
+        if without_face:
+            facts["kept_without_face"] = without_face
         added.append(make_record(StageType.FILTER, release_filter.name, facts, source=added[-1].label))
     added.append(clustering_record(clustering, options.clustering, added[-1].label))
     return extend(known, *added)

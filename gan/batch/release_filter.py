@@ -6,7 +6,7 @@ written to disk. It compares large images by their thumbnails, so its cost does 
 
 That filter recognises copies and near copies of a photograph. It is a safety net, not a proof: at 32x32 it
 seldom recognises *another* photograph of the same person. The batch's provenance states the measured rate,
-and the module `face_recognition_filter` does better. Only aggregates are published, never the decision for a
+and `face_recognition_filter` and `recognizer_filter` do better. Only aggregates are published, never the decision for a
 single image.
 """
 
@@ -36,6 +36,7 @@ PLAIN_FEATURES = "whitened-pca"
 They are plain whitened principal components, because the variation within one person cannot be measured.
 """
 NOT_MEASURED = "not measured"
+TOO_LENIENT = "the threshold may rest on pairs of one person and reject too little"
 COMPONENTS = 128
 FACES_PER_COMPONENT = 16
 """Limits the number of principal components to one for this many faces, because more would fit noise.
@@ -189,16 +190,12 @@ class ReferenceFilter:
     ) -> None:
         check_calibration_faces(training, held_out, false_match_rate)
         self._embedder, self._references = self._enrol(training)
-        self.reference_digest = _reference_digest(training, held_out)
+        self.reference_digest = reference_digest(training, held_out)
         """A hash by which two processes can tell that they read the same faces. It is never published."""
         self._count = len(training)
         self._identities = len(set(training.identities) - {""})
         self._features = FEATURES if _count_people(training) < len(training) else PLAIN_FEATURES
-        self._caveat = unnamed_caveat(
-            training,
-            held_out,
-            "the threshold may rest on pairs of one person and reject too little",
-        )
+        self._caveat = unnamed_caveat(training, held_out, TOO_LENIENT)
         self.census = training.census
         """The counts of the reference files that were used and left out."""
         self.warnings = list(self._caveat.values())
@@ -295,7 +292,7 @@ def unnamed_caveat(training: FaceSet, held_out: FaceSet, consequence: str) -> di
     return {UNNAMED: f"{which}, so {consequence}"}
 
 
-def _reference_digest(training: FaceSet, held_out: FaceSet) -> str:
+def reference_digest(training: FaceSet, held_out: FaceSet) -> str:
     """Hash the files of a data set, whom each shows, and on which side of the split it is."""
     sides = [(faces.digest, faces.names, faces.identities) for faces in (training, held_out)]
     return hashlib.sha256(json.dumps(sides).encode()).hexdigest()
@@ -305,10 +302,13 @@ def _count_people(faces: FaceSet) -> int:
     return len(set(faces.identities) - {""}) + faces.identities.count("")
 
 
-def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -> None:
+def check_calibration_faces(
+    training: FaceSet, held_out: FaceSet, rate: float, *, pairs: int | None = None
+) -> None:
     """Raise `FilterError` unless these faces suffice to set a release filter to the false-match rate `rate`.
 
-    An image without an identity counts as a separate person.
+    An image without an identity counts as a separate person. `pairs` is the number of pairs on which the threshold is
+    measured, unless they are those of a training face and a held-out one.
     """
     if not 0 < rate <= MAX_FALSE_MATCH_RATE:
         raise FilterError(
@@ -327,7 +327,7 @@ def check_calibration_faces(training: FaceSet, held_out: FaceSet, rate: float) -
         raise FilterError(
             f"{len(shared)} people are on both sides of the split into training and held-out faces"
         ).with_values(expected="none", got=str(len(shared)))
-    pairs = len(training) * len(held_out)
+    pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:
         raise FilterError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",

@@ -18,7 +18,7 @@ from ..faces.load_generator import find_built_in
 from ..faces.training_framing import training_crop, training_digest
 from ..json_files import read_document
 from ..provenance_records import STAGE_FILE, StageRecord, terms_of, training_record
-from .build_release_filter import ReferenceFaces
+from .build_release_filter import RecognizerFiles, ReferenceFaces
 from .folder import BATCH_FILE
 from .image_folder import ImageFolder
 from .provenance import declare_model
@@ -76,10 +76,24 @@ class BatchSource:
         return terms_of(training_record(self.stages))
 
     def reference_faces(
-        self, path: Path, *, kind: str, false_match_rate: float, holdout_share: float
+        self,
+        path: Path,
+        *,
+        kind: str,
+        false_match_rate: float,
+        holdout_share: float,
+        recognizer: Path | None = None,
+        detector: Path | None = None,
     ) -> ReferenceFaces:
         """Describe a release filter that sees the real faces at `path` as this source's model saw them."""
         loaded = self.loaded
+        recognition = None
+        if recognizer is not None:
+            recognition = RecognizerFiles(
+                recognizer=recognizer.resolve(),
+                detector=None if detector is None else detector.resolve(),
+                images=loaded.path.resolve() if isinstance(loaded, ImageFolder) else None,
+            )
         return ReferenceFaces(
             path=path.resolve(),
             kind=kind,
@@ -92,6 +106,7 @@ class BatchSource:
             else draws_portraits(loaded),
             crop=training_crop(loaded),
             training_digest=training_digest(self.stages),
+            recognition=recognition,
         )
 
 

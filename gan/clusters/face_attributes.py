@@ -21,12 +21,12 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
-from ...media.anonymization.detection.candidates import FaceCandidate
 from ...media.anonymization.detection.yunet import open_detector
 from ...media.anonymization.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 from ...media.anonymization.painter import SHIPPED_MODEL
 from ..data.datasets import Pixels
 from ..data.face_framing import FaceFraming, fixed_placement
+from ..recognition.main_face import find_main_face
 from .feature_space import Floats
 
 WEIGHTS: Final = {"male": 2.0, "older": 1.0, "yaw": 1.5, "pitch": 0.5, "smile": 0.5, "glasses": 0.5}
@@ -39,12 +39,6 @@ _PROBE_COLUMNS: Final = [VALUES.index(name) for name in WEIGHTS]
 _ZERO, _ONE = scaled(np.array([[0], [1]], dtype=np.float32))[:, _PROBE_COLUMNS]
 FACTORS: Final[Floats] = (_ONE - _ZERO) * np.array(list(WEIGHTS.values()), dtype=np.float32)
 """What each column is multiplied by before distances are taken: its weight, divided by its usual spread."""
-
-SEARCH_SIDES: Final = (96, 320)
-"""The sizes at which the detector sees an image. The second, for small faces, is tried if the first shows none."""
-SEARCH_MARGIN: Final = 16
-"""Border in pixels around the image that the detector sees. Without it, a face that fills the image is missed."""
-CONFIDENCE_MIN: Final = 0.6
 
 
 class FaceFeatures:
@@ -74,14 +68,5 @@ class FaceFeatures:
     def _locate(self, image: Pixels) -> Placement | None:
         if self._detector is None:
             return fixed_placement(self.framing, image)
-        height, width = image.shape[:2]
-        longer = max(height, width)
-        whole = Placement(origin=complex(width - longer, height - longer) / 2, step=1)
-        for side in SEARCH_SIDES:
-            view = whole.enlarged(side / longer)
-            border = ((SEARCH_MARGIN,), (SEARCH_MARGIN,), (0,))
-            rows = self._detector(np.pad(view.cut(image, side), border))
-            found = (FaceCandidate.of(row, view.padded(SEARCH_MARGIN)) for row in rows)
-            if faces := [face for face in found if face.confidence >= CONFIDENCE_MIN]:
-                return max(faces, key=lambda face: face.height * face.confidence).placement()
-        return None
+        face = find_main_face(image, self._detector)
+        return None if face is None else face.placement()

@@ -35,7 +35,7 @@ from ..faces.training_framing import LABELS_FILE as LABELS_FILE  # noqa: PLC0414
 from ..faces.training_framing import crop_of_labels
 from ..model.face_embedding import FaceEmbedding
 from ..model.portrait_code import SIDE, YAW_UNIT
-from .measurements import Measurements, measure_faces
+from .measurements import SKIN_LIGHTNESS, Measurements, measure_faces
 
 FORMAT: Final = "facechain-portrait-labels-1"
 KEPT_SHARE: Final = 0.5
@@ -45,8 +45,6 @@ LARGE_FACES: Final = 10_000
 FACES_MIN: Final = 8
 YAW_MAX: Final = 4.0
 """The largest turn of a head that is kept, in the probe's units, of which a profile has about 10."""
-SKIN_LIGHTNESS: Final = (31.0, 10.0)
-"""The CIELAB lightness of the darkest skin tone, and the step from each tone to the next."""
 PROBE_SHARE: Final = 0.35
 """The weight of the probe's estimate beside a published label for age or sex. It makes coarse labels gradual."""
 _STEP: Final = FAIRFACE_CROP_WIDTH / CROP_SIDE

@@ -35,6 +35,8 @@ from ...media.anonymization.skin_tone import measure_tone
 from ..data.datasets import Pixels
 from ..data.fairface import Network, fills_image, find_landmarks
 
+SKIN_LIGHTNESS: Final = (31.0, 10.0)
+"""The CIELAB lightness of the darkest skin tone, and the step from each tone to the next."""
 _INNER_FACE: Final = (slice(27, 56), slice(17, 47))
 """The rows and columns of an aligned crop from the brows to the lower lip."""
 
@@ -59,8 +61,13 @@ class Measurements:
     @property
     def lightness(self) -> Floats:
         """The CIELAB lightness of the skin, from 0 to 100."""
-        skin = np.ascontiguousarray(self.values[None, :, SKIN] / 255)
-        return np.asarray(cv2.cvtColor(skin, cv2.COLOR_RGB2Lab)[0, :, 0], dtype=np.float32)
+        return skin_lightness(self.values[:, SKIN])
+
+
+def skin_lightness(colours: Floats) -> Floats:
+    """Return the CIELAB lightness of RGB colours (N, 3) with values up to 255."""
+    skin = np.ascontiguousarray(colours[None] / 255, dtype=np.float32)
+    return np.asarray(cv2.cvtColor(skin, cv2.COLOR_RGB2Lab)[0, :, 0], dtype=np.float32)
 
 
 def measure_faces(

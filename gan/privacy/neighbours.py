@@ -6,23 +6,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
-from PIL import Image, ImageDraw, ImageFont
 
-from ...media.files.atomic_write import write_file
 from ..data.datasets import FaceSet, Pixels
-from ..faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
-from ..faces.generation import encode_png
 from .membership_attacks import choose_people, nearest_images
+from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
+from .pair_sheet import PAIR_COLUMNS as PAIR_COLUMNS  # noqa: PLC0414 - released under this path
+from .pair_sheet import WARNING as WARNING  # noqa: PLC0414 - same
 
-FOLDER = "operator-only"
 SHEET_FILE = "nearest-training-faces.png"
-PAIRS = 24
-PAIR_COLUMNS = 4
-WARNING = "FOR THE OPERATOR ONLY: every right-hand face is a real person of the training set. Do not publish or pass on."
 CAPTION = (
     "left: generated; right: nearest training face, which may be mirrored; difference in grey levels (rms)"
 )
-_RED = (180, 0, 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,23 +74,8 @@ def write_sheet(run: Path, generated: Pixels, training: FaceSet, neighbours: Nei
     path.
     """
     closest = np.argsort(neighbours.rms, kind="stable")[:PAIRS]
-    rows = -(-len(closest) // PAIR_COLUMNS)
-    cell = (2 * FACE_SIDE + 2 * MARGIN, FACE_SIDE + CAPTION_HEIGHT)
-    top = 2 * CAPTION_HEIGHT
-    sheet = Image.new("RGB", (PAIR_COLUMNS * cell[0] + MARGIN, top + rows * cell[1] + MARGIN), BACKGROUND)
-    draw = ImageDraw.Draw(sheet)
-    font = ImageFont.load_default(size=FONT_SIZE)
-    draw.text((MARGIN, MARGIN), WARNING, fill=_RED, font=font)
-    draw.text((MARGIN, CAPTION_HEIGHT), CAPTION, fill=INK, font=font)
-    for number, which in enumerate(closest.tolist()):
-        row, column = divmod(number, PAIR_COLUMNS)
-        left, upper = MARGIN + column * cell[0], top + row * cell[1]
-        for shift, face in ((0, generated[which]), (FACE_SIDE, training.images[neighbours.index[which]])):
-            enlarged = Image.fromarray(face).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
-            sheet.paste(enlarged, (left + shift, upper))
-        draw.text((left, upper + FACE_SIDE + 1), f"{neighbours.rms[which]:.1f}", fill=INK, font=font)
-    folder = run / FOLDER
-    folder.mkdir(mode=0o700, exist_ok=True)
-    path = folder / SHEET_FILE
-    write_file(path, encode_png(np.asarray(sheet, dtype=np.uint8)), mode=0o600)
-    return path
+    pairs = [
+        (generated[which], training.images[neighbours.index[which]], f"{neighbours.rms[which]:.1f}")
+        for which in closest.tolist()
+    ]
+    return write_pair_sheet(run / FOLDER / SHEET_FILE, pairs, CAPTION)

@@ -18,11 +18,11 @@ from unittest.mock import patch
 
 import cv2
 import numpy as np
-from anonymize.recognizers import FIVE_POINTS
 from PIL import Image
 
 from facechain.gan import Portraits
 from facechain.gan.data.fairface import find_landmarks
+from facechain.gan.recognition.onnx_recognizer import FIVE_POINTS
 from facechain.media.anonymization import open_detector
 from facechain.media.matching import cutouts
 from facechain.media.verdict.examine_image import AuditedImage

@@ -10,12 +10,13 @@ from anonymize.fairface import dinov2_features, fit_judges
 from anonymize.fairface_faces import CHILD_YEARS
 from anonymize.figures import balanced_accuracy, percent
 from anonymize.judges import inner_face_features
-from anonymize.recognizers import FALSE_MATCH_RATE, OnnxRecognizer
+from anonymize.recognizers import FALSE_MATCH_RATE
 from scipy.spatial.distance import cdist, pdist
 
 from facechain.gan.metrics.frechet import frechet_distance
 from facechain.gan.model.face_embedding import FaceEmbedding
 from facechain.gan.model.portrait_code import ATTRIBUTES, COLUMNS
+from facechain.gan.recognition.onnx_recognizer import OnnxRecognizer
 from facechain.media.anonymization.alignment import Placement
 from facechain.media.anonymization.crop_geometry_and_attributes import SIDE, to_pixels
 

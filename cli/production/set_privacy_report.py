@@ -1,0 +1,126 @@
+"""The part of `facechain privacy-report` that checks a finished set of faces with the user's recogniser."""
+
+import hashlib
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..common.generator_options import report_ingest_statistics
+from ..common.output import columns, emit, facts, say
+from ..common.progress import bars
+
+if TYPE_CHECKING:
+    from ...gan.privacy.set_people import Separation
+    from ...gan.privacy.set_report import PeopleReport, SetReport
+    from ...gan.recognition.real_people import Share
+    from ...node.settings.data_dir import DataDir
+
+
+def default_sheet(data_dir: "DataDir", images: Path) -> Path:
+    """Return a place in the data directory for the sheet of the set `images`. Each set has its own."""
+    from ...gan.privacy.pair_sheet import FOLDER
+
+    place = hashlib.sha256(os.fsencode(images.resolve())).hexdigest()[:12]
+    return data_dir.root / FOLDER / f"closest-pairs-{place}.png"
+
+
+def check_set(
+    images: Path,
+    *,
+    data: Path,
+    recognizer: Path,
+    detector: Path | None,
+    false_match_rate: float,
+    sheet: Path,
+    folders_are_people: bool | None,
+    as_json: bool,
+) -> None:
+    """Compare the set `images` with the real faces `data`, and print the report."""
+    from ...gan.privacy.set_report import open_comparison, open_set, report_on_set
+
+    folder = open_set(images, data, sheet, folders_are_people=folders_are_people)
+    for remark in folder.statistics.remarks:
+        say(f"{images.name}: {remark}")
+    with bars() as progress:
+        real = open_comparison(
+            folder,
+            data,
+            recognizer=recognizer,
+            detector=detector,
+            false_match_rate=false_match_rate,
+            on_progress=progress,
+        )
+        report_ingest_statistics(data.name, real.census)
+        report = report_on_set(folder, real, sheet, progress)
+    emit(report.to_json(), as_json=as_json, lines=_lines(report))
+    for warning in report.warnings:
+        say(f"warning: {warning}")
+
+
+def _lines(report: "SetReport") -> list[str]:
+    rows = [
+        (
+            pair.image,
+            pair.real,
+            pair.by or "",
+            "no face" if pair.similarity is None else f"{pair.similarity:.3f}",
+        )
+        for pair in report.matches
+    ]
+    shares = (
+        ("images that match a real person", report.matched, report.interval),
+        ("real strangers who do, by chance", report.strangers, report.strangers_interval),
+    )
+    method = report.method
+    return [
+        *([*columns(("image", "real image", "matched by", "similarity"), rows), ""] if rows else []),
+        *(f"not checked: {reason}" for reason in report.unreadable.values()),
+        *facts(
+            (name, f"{_share(share)}; 95% interval {low:.1%} to {high:.1%}")
+            for name, share, (low, high) in shares
+        ),
+        _verdict(report),
+        *(_people_lines(report.people) if report.people else []),
+        "",
+        *facts(
+            (
+                ("real images", f"{method['references']:,}"),
+                ("threshold", f"{method['threshold']:.3f}"),
+                ("recogniser's SHA-256", method["recognizer_sha256"]),
+                ("sheet for the operator only", report.sheet),
+            )
+        ),
+    ]
+
+
+def _verdict(report: "SetReport") -> str:
+    copies = sum(pair.by == "pixels" for pair in report.matches)
+    if report.is_above_chance:
+        return "The set matches real people more often than chance explains."
+    if copies:
+        return f"The set has copies of real images ({copies:,}). Its share of matches is not clearly above chance."
+    return (
+        "That is not clearly more than chance gives. A single match may still be real, so look at the sheet."
+    )
+
+
+def _people_lines(people: "PeopleReport") -> list[str]:
+    from ...gan.recognition.real_people import VERIFICATION_RATE
+
+    def row(name: str, group: "Separation") -> tuple[str, ...]:
+        return name, f"{group.people:,}", _share(group.same_person), _share(group.different_people)
+
+    tone = "skin tone" if people.is_tone_labelled else "measured skin tone"
+    rows = [row("all", people.everybody), *(row(*item) for item in people.by_skin_tone.items())]
+    return [
+        "",
+        f"pairs of the set's images that match, where {VERIFICATION_RATE:.1%} of the pairs of real strangers do",
+        *columns((tone, "people", "one person", "different people"), rows),
+        f"pairs of one real person: {_share(people.real_same_person)}",
+    ]
+
+
+def _share(share: "Share") -> str:
+    return (
+        "not measured" if share.rate is None else f"{share.rate:.2%} ({share.matches:,} of {share.total:,})"
+    )

@@ -1,0 +1,49 @@
+"""Which files count as a face recogniser, and what it gets to see."""
+
+import numpy as np
+import pytest
+
+from facechain.gan.errors import ConfigError
+from facechain.gan.recognition.face_reader import FaceReader
+from facechain.gan.recognition.onnx_recognizer import FIVE_POINTS, WHOLE_CROP, OnnxRecognizer, Window
+from support.onnx_generators import write_generator
+from support.photographs import drawn_faces
+from support.recognizers import faceless, photograph, write_recognizer
+
+
+@pytest.mark.parametrize(
+    "shape", [(1, 3, 112, 112), ("N", 3, 112, 96), ("N", 112, 112, 3), ("N", 3, "H", "W")]
+)
+def test_one_person_is_found_wherever_the_face_is(tmp_path, shape):
+    recognizer = OnnxRecognizer(write_recognizer(tmp_path / "r.onnx", shape=shape))
+    images = [photograph(1), photograph(1, 1, side=400)[:, ::-1], photograph(2), faceless(0)]
+    vectors, has_face = FaceReader(recognizer=recognizer, detector=drawn_faces).embed(images)
+    assert has_face.tolist() == [True, True, True, False]
+    assert vectors[0] @ vectors[1] > 0.6 > vectors[0] @ vectors[2]
+
+
+@pytest.mark.parametrize(
+    "write, reason",
+    [
+        (lambda path: path.write_text("<html>"), "ONNX Runtime cannot load it"),
+        (lambda path: path.touch(), "ONNX Runtime cannot load it"),
+        (write_generator, r"its input has the shape \['N', 16\]"),
+        (lambda path: write_recognizer(path, shape=(1, 3, 640, 640)), "its input has the shape"),
+        (lambda path: write_recognizer(path, shape=(4, 3, 112, 112)), "it fails on one face"),
+        (lambda path: write_recognizer(path, flat=False), r"values of the shape \[1, 2, 7, 6\]"),
+        (lambda path: write_recognizer(path, gain=np.nan), "values that are not finite"),
+    ],
+)
+def test_another_file_is_refused_with_the_reason(tmp_path, write, reason):
+    write(tmp_path / "r.onnx")
+    with pytest.raises(ConfigError, match=rf"r\.onnx is not a face recogniser: .*{reason}"):
+        OnnxRecognizer(tmp_path / "r.onnx")
+
+
+def test_a_wide_and_a_tight_image_are_equal_in_their_common_window():
+    wide = np.random.default_rng(0).integers(0, 255, (112, 112, 3), np.uint8)
+    tight = wide[24:, 10:-8]
+    windows = Window.of([(wide, FIVE_POINTS)]), Window.of([(tight, FIVE_POINTS - (10 + 24j))])
+    common = windows[0] & windows[1]
+    assert windows[0] == WHOLE_CROP
+    np.testing.assert_array_equal(common.apply(wide), np.pad(tight, ((24, 0), (10, 8), (0, 0)), "edge"))
