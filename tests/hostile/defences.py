@@ -7,7 +7,7 @@ to be waited for, and comes before what is taken out.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from hostile import removals
 from hostile.changes import (
@@ -22,6 +22,7 @@ from hostile.changes import (
     sync_limits,
     timeouts,
     together,
+    wrapped,
     yes,
 )
 from hostile.removals import HUGE
@@ -29,11 +30,24 @@ from hostile.removals import HUGE
 FOR_EVER: Final = 1e6
 SCALED: Final = "scaled"
 SCALED_BANS: Final = 6
+SCALED_BODY_QUESTIONS: Final = 4_000
 SCALED_HEADERS: Final = 100
 SCALED_HEADERS_AHEAD: Final = 1_000
 SCALED_PRESYNC_BITS: Final = 8
 SCALED_STATEMENTS_SEEN: Final = 40
 SCALED_SEND_TOTAL_BYTES: Final = 64 << 20
+
+
+def _fixed_body_questions(known: Any, session: Any, *arguments: Any, **named: Any) -> None:
+    """Allow a connection a fixed number of questions for bodies, whatever the speed of the machine.
+
+    The real allowance grows by 400 a second. Each question takes a read in a thread, so a busy node reads too slowly
+    to use it up, and TCP holds the flood back instead.
+    """
+    known(session, *arguments, **named)
+    (bucket,) = (item for kind, item in session._accepts.items() if kind.__name__ == "GetBody")
+    bucket._tokens, bucket._per_second = SCALED_BODY_QUESTIONS, 0.0
+
 
 DEFENCES: Final[dict[str, Change]] = {
     SCALED: together(
@@ -48,6 +62,7 @@ DEFENCES: Final[dict[str, Change]] = {
             headers_timeout=1.5, body_timeout=1.5, body_timeout_max=6.0, headers_ahead=SCALED_HEADERS_AHEAD
         ),
         relay_limits(request_timeout=1.0),
+        wrapped("node.wire.session_rules:Session", "__init__", _fixed_body_questions),
         api_limits(IDLE_SECONDS=3.0, READ_BODY_SECONDS=3.0),
         patched("node.chain.active_chain", HEADERS_WAITING_MAX=SCALED_HEADERS),
     ),

@@ -9,7 +9,7 @@ from facechain.node.wire.codec import encode
 from facechain.node.wire.limits import BAN_SECONDS, MAX_ANNOUNCERS, PROTOCOL_BAN_SECONDS
 from hostile.arena import Arena
 from hostile.attacker import Ended, raw_frame, silent
-from hostile.defences import SCALED_BANS
+from hostile.defences import SCALED_BANS, SCALED_BODY_QUESTIONS
 from hostile.registry import HELD, Seen, attack
 
 PONGS_MAX = 60
@@ -69,11 +69,16 @@ async def inventory_flood(arena: Arena) -> Seen:
     return await flood(arena, encode(wire.Inventory(leaves=(arena.hash(),))), 15_000, 60)
 
 
-@attack(expects="rate-limit", without="rates")
+@attack(expects="rate-limit", scaled=True, without="rates")
 async def body_question_flood(arena: Arena) -> Seen:
-    """More questions for bodies that do not exist than a minute holds, as fast as they go."""
+    """More questions for bodies that do not exist than a connection is allowed, as fast as they are answered."""
     frame = encode(wire.GetBody(block_hash=arena.hash(), start=0, with_leaves=True))
-    return await flood(arena, frame, 40_000, seconds=60)
+    peer = await arena.join()
+    # Few questions wait at a time, or the answer to the node's ping would time out behind them.
+    for asked in range(0, SCALED_BODY_QUESTIONS + 1, FRAMES_AT_ONCE):
+        await peer.send(*[frame] * FRAMES_AT_ONCE)
+        await peer.until(lambda least=asked: peer.ended.done() or peer.counts[wire.NotFound] >= least, 60)
+    return Seen(reason=await arena.reason(peer, 20))
 
 
 @attack(expects=HELD, without="turns", slows=True)
