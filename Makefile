@@ -102,7 +102,7 @@ test-lowest: $(BIN)/uv ## a network, an audit, marking, detecting and anonymisin
 	@$(LOWEST)/bin/python tests/lowest/check_lowest.py heic
 
 simulate: $(VENV)/.dev ## whole nodes through faults and attacks on a virtual clock, SEEDS=200 runs from SEED on
-	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py --seeds $(or $(SEEDS),200) --first-seed $(SEED)
+	@PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py --seeds $(or $(SEEDS),200) --first-seed $(SEED) $(if $(WITNESSED),--witnessed $(WITNESSED))
 
 lint: $(VENV)/.dev ## ruff, mypy --strict, import contracts, Dockerfile; all of them, then fails if one did
 	@failed=''; \

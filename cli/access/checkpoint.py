@@ -86,7 +86,7 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=BLOCKS_BETWEEN,
     show_default=True,
     metavar="BLOCKS",
-    help="Sign every Nth block. N is a power of two, and must be the same for all witnesses of a network.",
+    help="Sign every Nth block, besides those with registrations. N is a power of two, and must be the same for all witnesses of a network.",
 )
 @click.option(
     "--depth",
@@ -94,7 +94,7 @@ def create(*, height: int | None, signing: Signing) -> None:
     default=MARGIN_BLOCKS,
     show_default=True,
     metavar="BLOCKS",
-    help="Sign a block only when this many blocks follow it.",
+    help="Sign a block only when this many blocks follow it. Lower it only if a single producer mines.",
 )
 @key_option
 @passphrase_file_option
@@ -116,6 +116,8 @@ def witness(
     This command follows a node's chain and signs nothing but checkpoints. The node never sees the key. You
     can stop the command at any moment, and it never signs for two different chains. With --json it prints a
     line for each step.
+
+    It signs blocks with registrations, so that their proofs verify on other machines within minutes.
     """
     if every & (every - 1):
         raise UsageError(
@@ -139,11 +141,13 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
     from ...node.client.base.low_level_client import NodeApi
     from ...node.client.witnessing.witness import Witness
 
-    async with NodeApi(api, token=api_token(data_dir)) as client:
-        work = asyncio.ensure_future(Witness(client, author, data_dir, **how).run())
-        call_on_signals((signal.SIGTERM, signal.SIGINT), work.cancel)
-        with suppress(asyncio.CancelledError):
-            await work
+    def new_client() -> NodeApi:
+        return NodeApi(api, token=api_token(data_dir))
+
+    work = asyncio.ensure_future(Witness(new_client(), author, data_dir, **how).run(new_client))
+    call_on_signals((signal.SIGTERM, signal.SIGINT), work.cancel)
+    with suppress(asyncio.CancelledError):
+        await work
 
 
 @checkpoint.command(epilog=examples("facechain checkpoint show", "facechain checkpoint show --json"))

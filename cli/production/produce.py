@@ -11,6 +11,7 @@ from ...node.interpreter_tuning import tuned_interpreter
 from ..common.certificate_options import mark_signer_options, open_marker
 from ..common.clustering_options import clustering_options, fit_default_clusters
 from ..common.declared_model_options import model_options
+from ..common.final_wait import Wait, await_final, final_wait_options
 from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
 from ..common.generator_options import batch_seed, report_ingest_statistics, seed_option
 from ..common.key_files_and_passphrases import available_keys, ledger_key_info
@@ -24,7 +25,6 @@ from ..common.options import (
     json_option,
     passphrase_file_option,
     path_option,
-    wait_options,
 )
 from ..common.output import emit, facts, say
 from ..common.progress import bars
@@ -339,7 +339,7 @@ class _ProducerOptions:
 )
 @passphrase_file_option
 @api_option
-@wait_options
+@final_wait_options
 @data_dir_option
 @seed_option
 @json_option
@@ -390,8 +390,12 @@ def produce(
             if seed_file := _seed_file(producer, batch):
                 say(f"the seed of this private batch is kept in {seed_file}")
             if submit and key:
-                receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
+                receipt = submit_batch_folder(
+                    out, key=key, target=target, wait=int(wait), encrypt=asked.encrypt
+                )
     _report(producer, batch, receipt, warnings, as_json=as_json)
+    if receipt is not None and wait is Wait.FINAL:
+        await_final(target, [receipt])
 
 
 @contextmanager

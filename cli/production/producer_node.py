@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ..common.durations import duration_seconds
+from ..common.final_wait import Wait, await_final
 from ..common.options import add_options, bundle_options
 from ..common.output import emit, say
 from ..common.submit_image_batch import SubmissionTarget, open_author
@@ -94,11 +95,15 @@ class RoundDelivery:
 
     target: SubmissionTarget
     submitter: UnattendedSubmitter
+    until_final: bool = False
 
     def __call__(self, path: Path) -> SubmissionReceipt:
         from ...node.client.base.api_tokens import ask_node
 
-        return ask_node(self.target.api, self.target.data_dir, partial(self.submitter.submit, path=path))
+        receipt = ask_node(self.target.api, self.target.data_dir, partial(self.submitter.submit, path=path))
+        if self.until_final:
+            await_final(self.target, [receipt], is_quiet=True)
+        return receipt
 
 
 def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
@@ -134,11 +139,17 @@ def open_delivery(
     submitter = UnattendedSubmitter(
         outbox=Outbox.of(target.data_dir),
         key=open_author(target, key),
-        options={"network": network, "key_name": key, "wait": wait, "private": private, "encrypt": encrypt},
+        options={
+            "network": network,
+            "key_name": key,
+            "wait": int(wait),
+            "private": private,
+            "encrypt": encrypt,
+        },
         timeout_seconds=target.timeout,
         on_warning=lambda warning: _log(f"warning: {warning}"),
     )
-    return RoundDelivery(target, submitter)
+    return RoundDelivery(target, submitter, wait is Wait.FINAL)
 
 
 def run_rounds(

@@ -6,6 +6,7 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
+from ..common.final_wait import Wait, await_final
 from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.output import emit, say
 from ..common.progress import bars
@@ -33,6 +34,7 @@ def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json:
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.submitter import resume_batches
 
+    is_final, wait = wait is Wait.FINAL, int(wait)
     receipts: list[SubmissionReceipt] = []
     marked: list[dict[str, Any]] = []
     failures: list[CommandError] = []
@@ -71,6 +73,8 @@ def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json:
         say(f"error: {other.diagnostics()}")
     if failures:
         raise failures[0]
+    if is_final:  # marked images, and batches that an earlier run delivered, have no receipt here
+        await_final(target, receipts, all_blocks=True)
 
 
 async def _send_marked(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.declared_model_options import model_options
+from ..common.final_wait import Wait, await_final, final_wait_options
 from ..common.key_files_and_passphrases import only_key
 from ..common.options import (
     LongNameOption,
@@ -17,7 +18,6 @@ from ..common.options import (
     json_option,
     passphrase_file_option,
     path_option,
-    wait_options,
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
@@ -104,7 +104,7 @@ __all__ = (
 )
 @model_options
 @api_option
-@wait_options
+@final_wait_options
 @passphrase_file_option
 @data_dir_option
 @json_option
@@ -152,11 +152,11 @@ def submit(
             say(f"warning: {warning}")
         _emit_plan(plan_batch(folder, draft, _genesis(target)), as_json=as_json)
         return
-    submit_batch_folder(
+    submitted = submit_batch_folder(
         batch,
         key=only_key(target.data_dir) if key is None else key,
         target=target,
-        wait=wait,
+        wait=int(wait),
         private=private,
         encrypt=encrypt,
         unpublished=unpublished,
@@ -165,6 +165,8 @@ def submit(
         model=model,
         on_receipt=lambda receipt: _emit(receipt, as_json=as_json),
     )
+    if wait is Wait.FINAL:
+        await_final(target, [submitted])
 
 
 def _check_mode(batch: Path | None, *, resume: bool, dry_run: bool, model: Model | None) -> None:

@@ -76,6 +76,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has had no block for an hour"
           action: "check that the node has peers, then ask the producers whether they are mining"
+      - alert: FacechainCheckpointsStopped
+        expr: facechain_height - facechain_checkpoint_height > 128 and facechain_syncing == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the newest checkpoint of {{ $labels.instance }} is {{ $value }} blocks old, so newer proofs do not verify on other machines"
+          action: "facechain checkpoint show lists the administrators whose witnesses do not vote"
       - alert: FacechainEquivocation
         expr: increase(facechain_equivocations_total[1h]) > 0
         labels: {severity: warning}

@@ -19,7 +19,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "`disputed`, or whose `reported_stolen_in` names a proposal: a thief may have signed it. Reinstatements with "
     "equal `targets_hash` would undo the same withdrawals.",
     "get_account_statements": "`pending_rotation` is the key to which a statement in the mempool moves this key's roles.",
-    "get_checkpoints": "Lists up to 200 blocks, down to the checkpoint in force or to the height `first`.",
+    "get_checkpoints": "Lists up to 200 blocks, down to the checkpoint in force or to the height `first`. "
+    "`registrations` has the heights of those of the last 256 blocks that register images and are not final.",
     "get_upgrade": "`requests` are those made since the last decision.",
     "get_blocks": _NEXT_PAGE,
     "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before.",

@@ -267,6 +267,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             checkpoint=maybe(_BLOCK_NAME),
             administrators=some(HEX),
             administrators_changed=some(NUMBER),
+            registrations=some(NUMBER),
             blocks=some(record(height=NUMBER, hash=HEX, approvals=some(HEX))),
             chain=some(_BLOCK_NAME),
             links=record(

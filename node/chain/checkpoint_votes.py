@@ -25,7 +25,7 @@ from ..store.errors import StoreError
 VOTES_EACH: Final = 16
 """Maximum number of checkpoint votes that the node remembers for each administrator.
 
-If there are more, the votes for the lowest blocks are forgotten.
+If there are more, the votes for the lowest blocks are forgotten, except for the final one, which peers may need.
 """
 
 BLOCKS_SEARCHED_MAX: Final = 1024
@@ -113,7 +113,7 @@ class CheckpointVotes:
         if place is None or vote.author not in self._administrators:
             return False
         kept = self._votes.get(vote.author, {})
-        return place not in kept and (len(kept) < VOTES_EACH or place > min(kept))
+        return place not in kept and (len(kept) < VOTES_EACH or place > min(kept.keys() - {self.final}))
 
     def _is_signed(self, vote: Statement) -> bool:
         try:
@@ -133,7 +133,7 @@ class CheckpointVotes:
                 kept = self._votes.setdefault(vote.author, {})
                 kept.setdefault(place, vote)
                 if len(kept) > VOTES_EACH:
-                    del kept[min(kept)]
+                    del kept[min(kept.keys() - {self.final})]
         if places:
             self._count()
 

@@ -168,6 +168,14 @@ def test_compose_and_systemd_start_a_producer_with_limits(compose: dict[str, Any
     assert (options["every"], options["keep"]) == ("1h", 24)
 
 
+def test_systemd_starts_a_witness_with_the_defaults():
+    (line,) = re.findall(
+        r"ExecStart=\S+ checkpoint witness (.+)", (DOCKER / "facechain-witness.service").read_text()
+    )
+    options = load(COMMANDS["checkpoint"]).commands["witness"].make_context("witness", line.split()).params
+    assert (options["key"], options["every"], options["depth"]) == ("admin", 64, 6)
+
+
 def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) -> None:
     for _ in range(2):  # the first answer is counted in the second
         with urlopen(f"{keeper.url}/metrics") as answer:

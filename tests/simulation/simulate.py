@@ -21,10 +21,12 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from simulation.attacks import ATTACKS
 from simulation.events import Violation
+from simulation.finality import Plan, WitnessedWorld
 from simulation.world import Shape, World
 
 REPLAY = (
@@ -43,13 +45,24 @@ class Outcome:
     """Virtual."""
     counts: Counter[str] = field(default_factory=Counter)
     offences: Counter[str] = field(default_factory=Counter)
+    slowest: Counter[str] = field(default_factory=Counter)
+    """By situation, the most seconds until a registration was final."""
+    is_witnessed: bool = False
 
 
-def simulate(seed: int, trace: Path | None = None, shape: Shape | None = None) -> Outcome:
-    """Run one seed; a fault of the node counts as a violation like any other."""
+def simulate(
+    seed: int,
+    trace: Path | None = None,
+    shape: Shape | None = None,
+    *,
+    is_witnessed: bool = False,
+    plan: Plan | None = None,
+) -> Outcome:
+    """Run one seed, with `is_witnessed` that of `finality`. A fault of the node counts as a violation like any other."""
     violation = ""
     with open(trace or os.devnull, "w", encoding="utf-8") as sink:  # noqa: PTH123 - os.devnull is no path of ours
-        world = World(seed, sink if trace else None, shape)
+        traced = sink if trace else None
+        world = WitnessedWorld(seed, traced, plan) if is_witnessed else World(seed, traced, shape)
         try:
             world.run()
         except Violation as error:
@@ -58,21 +71,23 @@ def simulate(seed: int, trace: Path | None = None, shape: Shape | None = None) -
             violation = traceback.format_exc()
     return Outcome(
         seed=seed,
+        is_witnessed=is_witnessed,
         trace_hash=world.events.trace_hash,
         violation=violation,
         seconds=world.events.now,
         counts=world.counts(),
         offences=world.offences,
+        slowest=world.slowest if is_witnessed else Counter(),
     )
 
 
-def outcomes(seeds: range, jobs: int, trace: Path | None) -> Iterator[Outcome]:
+def outcomes(seeds: range, jobs: int, trace: Path | None, *, is_witnessed: bool = False) -> Iterator[Outcome]:
     """Run all seeds, in order."""
-    if jobs == 1:
-        yield from (simulate(seed, trace) for seed in seeds)
+    if jobs == 1 or not seeds:
+        yield from (simulate(seed, trace, is_witnessed=is_witnessed) for seed in seeds)
         return
     with multiprocessing.get_context("spawn").Pool(jobs) as pool:
-        yield from pool.imap(partial(simulate, trace=trace), seeds)
+        yield from pool.imap(partial(simulate, trace=trace, is_witnessed=is_witnessed), seeds)
 
 
 def _commit() -> str:
@@ -93,18 +108,32 @@ def main() -> int:
         "--jobs", type=int, default=os.cpu_count() or 1, help="processes (default: all cores)"
     )
     parser.add_argument("--trace", type=Path, help="write the events of a single run to this file")
+    parser.add_argument(
+        "--witnessed",
+        type=int,
+        help="further runs with witnesses and paced miners (default: one for every ten seeds)",
+    )
     options = parser.parse_args()
-    if options.trace and options.seeds != 1:
-        parser.error(f"--trace: expected --seeds 1, got {options.seeds}")
+    witnessed = options.seeds // 10 if options.witnessed is None else options.witnessed
+    if options.trace and options.seeds + witnessed != 1:
+        parser.error(f"--trace: expected one run, got {options.seeds + witnessed}")
     seeds = range(options.first_seed, options.first_seed + options.seeds)
     total, offences, failed, seconds = Counter[str](), Counter[str](), 0, 0.0
-    for outcome in outcomes(seeds, min(options.jobs, options.seeds), options.trace):
+    slowest, jobs = Counter[str](), min(options.jobs, max(options.seeds, witnessed))
+    more = range(options.first_seed, options.first_seed + witnessed)
+    for outcome in chain(
+        outcomes(seeds, jobs, options.trace), outcomes(more, jobs, options.trace, is_witnessed=True)
+    ):
+        slowest |= outcome.slowest
         total.update(outcome.counts)
         offences.update(outcome.offences)
         seconds += outcome.seconds
         if outcome.violation:
             failed += 1
-            sys.stderr.write(f"seed {outcome.seed}: {outcome.violation}\n  {REPLAY.format(outcome.seed)}\n")
+            replay = REPLAY.format(outcome.seed)
+            if outcome.is_witnessed:
+                replay = replay.replace("--seeds 1", "--seeds 0 --witnessed 1")
+            sys.stderr.write(f"seed {outcome.seed}: {outcome.violation}\n  {replay}\n")
         else:
             sys.stderr.write(
                 f"seed {outcome.seed}: {outcome.seconds:.0f} s, trace {outcome.trace_hash[:16]}\n"
@@ -115,6 +144,7 @@ def main() -> int:
         "virtual_hours": round(seconds / 3_600, 1),
         "violations": failed,
         **total,
+        "seconds_to_final": dict(slowest),
         "attacks": len(ATTACKS),
         "offences": sum(offences.values()),
         "first_seed": options.first_seed,

@@ -88,6 +88,8 @@ PROPOSALS_MAX: Final = 500
 UPGRADE_REQUESTS_MAX: Final = 500
 ROLE_ENTRIES_MAX: Final = 5_000
 ENDORSED_BLOCKS_MAX: Final = 200
+REGISTRATION_BLOCKS_MAX: Final = 256
+"""How many of the newest blocks are searched for registrations that witnesses should vote for."""
 BATCHES_BY_ROOT_MAX: Final = 100
 
 BLOCK_COUNTS_KEPT: Final = 4_096

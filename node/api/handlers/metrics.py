@@ -61,6 +61,11 @@ class _NodeCollector:
         yield gauge(
             "tip_time_seconds", "Time of the tip's header, Unix seconds", status["tip_time_ms"] / 1_000
         )
+        yield gauge(
+            "checkpoint_height",
+            "Height of the newest final block, 0 for none",
+            self._node.chain.checkpoint_height,
+        )
         mempool = status["mempool"]
         yield gauge("mempool_statements", "Statements in the mempool", mempool["statements"])
         yield gauge("mempool_bytes", "Bytes of statements in the mempool", mempool["bytes"])

@@ -11,7 +11,7 @@ from ...index.checkpoint_votes import changed_quorums
 from ...proofs.checkpoint_chain import LinkProver
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
+from ..base.limits import ENDORSED_BLOCKS_MAX, REGISTRATION_BLOCKS_MAX, ROLE_ENTRIES_MAX
 from .blocks import JsonObject
 from .image_registrations import checkpoint_view
 
@@ -41,6 +41,7 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
         "checkpoint": in_force,
         "administrators": [key.hex() for key in administrators],
         "administrators_changed": _changes(snapshot),
+        "registrations": _registrations(snapshot, 0 if in_force is None else in_force["height"]),
         "blocks": [
             {
                 "height": int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : _HEIGHT_END], "big"),
@@ -74,6 +75,13 @@ def links_view(snapshot: ChainSnapshot, prover: LinkProver) -> JsonObject:
             for at, keys, needed in history.missing_votes(snapshot.genesis, height)
         ],
     }
+
+
+def _registrations(snapshot: ChainSnapshot, final: int) -> list[int]:
+    """Return the heights of the recent blocks above the checkpoint that register images, ascending."""
+    heights = range(max(final, snapshot.height - REGISTRATION_BLOCKS_MAX) + 1, snapshot.height + 1)
+    counts = {at: snapshot.counts.get(snapshot.chain, snapshot.chain.block_hash(at) or b"") for at in heights}
+    return [at for at, found in counts.items() if found is not None and found.images]
 
 
 def _changes(snapshot: ChainSnapshot) -> list[int]:

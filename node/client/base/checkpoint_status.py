@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import zip_longest
 from typing import Any, Final, Protocol, Self, TypeVar
 
 from .responses import BlockName, Fields
@@ -18,6 +19,15 @@ BLOCKS_BETWEEN: Final = 64
 
 MARGIN_BLOCKS: Final = 6
 """By default, administrators vote for a block once this many blocks follow it, so a reorganisation is unlikely."""
+
+LOADED_BLOCKS_BETWEEN: Final = 4
+"""While every block has registrations, administrators vote for each height that is a multiple of this."""
+
+RETRY_BLOCKS: Final = (8, 16, 32)
+"""Distances above a block with registrations at which administrators vote again, if it has not become final.
+
+An administrator whose last vote was for a stale block can take part again only above that block's height.
+"""
 
 
 class _VotedBlock(Protocol):
@@ -112,6 +122,8 @@ class Checkpoints:
     content: Mapping[str, Any]
     links: LinkStatus | None = None
     """None if the node has release 0.5.0 or an earlier one."""
+    registrations: frozenset[int] = frozenset()
+    """The heights of the recent blocks above the checkpoint that register images. Nodes up to 0.6.0 report none."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -127,6 +139,9 @@ class Checkpoints:
             chain={item.number("height"): item.hash("hash") for item in fields.objects("chain")},
             content=fields.content,
             links=LinkStatus.of(fields.content["links"]) if "links" in fields.content else None,
+            registrations=frozenset(
+                () if fields.is_null("registrations") else fields.numbers("registrations")
+            ),
         )
 
     @property
@@ -152,9 +167,13 @@ class Checkpoints:
         outgoing administrators must sign that block while they can, because their signatures are how an
         auditor learns to trust their successors. A block below the newest checkpoint is due only if auditors
         still need this vote for that.
+
+        The `registration_heights` among the last `BLOCKS_BETWEEN` are due too. None of those is skipped, so that
+        administrators on the same branch complete a quorum for the lowest, even if the branch then goes stale.
         """
         deepest = self.height - depth
-        wanted = {deepest - deepest % every, *self.changes}
+        recent = (height for height in self.registration_heights() if height > deepest - BLOCKS_BETWEEN)
+        wanted = {deepest - deepest % every, *self.changes, *recent}
         due = {
             height
             for height in wanted
@@ -163,6 +182,28 @@ class Checkpoints:
         missing = () if self.links is None else self.links.missing
         due |= {item.height for item in missing if key in item.administrators}
         return tuple(sorted(height for height in due if height <= deepest))
+
+    def registration_heights(self) -> list[int]:
+        """Return the heights to vote for so that new registrations become final soon, lowest first.
+
+        They are the last block of each run of blocks with registrations, and every fourth block within a run. The
+        heights of `RETRY_BLOCKS` follow until the next registration. An idle chain has none.
+        """
+        ordered, heights = sorted(self.registrations), []
+        for height, following in zip_longest(ordered, ordered[1:]):
+            if following != height + 1 or height % LOADED_BLOCKS_BETWEEN == 0:
+                heights.append(height)
+            heights += (height + gap for gap in RETRY_BLOCKS if following is None or height + gap < following)
+        return heights
+
+    def is_overtaken(self, height: int) -> bool:
+        """Return whether no block of another branch at `height` can become final, given the votes on this chain.
+
+        That is so once too many administrators have voted for this chain at that height or above, because an
+        administrator never votes at or below the height of one of its own votes for another branch.
+        """
+        voters = {key for at in self.blocks if at >= height for key in self.approvals(at)}
+        return len(voters) > len(self.administrators) - self.quorum
 
     def next_due(self, *, every: int, depth: int) -> tuple[int, int]:
         """Return the next checkpoint height, a multiple of `every`, and the tip height at which to vote for it.

@@ -2,12 +2,18 @@
 
 For each vote, the key's earlier votes are read and compared with the node's chain. The new vote is then
 written to disk, and only after that signed and sent. `CheckpointSigner` signs no other kind of statement.
+
+Two rules keep conflicting blocks from both getting a majority. A key votes for another branch than its highest
+vote only after so many administrators have voted for that branch, at that height or above, that the old block
+cannot reach a quorum. And it never votes at or below the height of one of its own votes for another branch, unless
+the block is final already. The first voter to leave a block with a quorum would thus need a conflicting vote by
+another of its voters, who can have cast it neither before nor after.
 """
 
 from __future__ import annotations
 
 import time
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, Self
 
 from ..base.asyncio_bridge import in_thread
@@ -18,6 +24,8 @@ from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
 from .vote_file import Vote, VoteFile
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from ....consensus.base.signing import LedgerKey
     from ....consensus.statement import Statement
     from ...settings.data_dir import DataDir
@@ -30,7 +38,7 @@ if TYPE_CHECKING:
 VOTES_COMPARED_MAX: Final = 150
 """Maximum number of a key's earlier votes, newest first, that are checked for conflicts before it votes again.
 
-If there are still older votes whose blocks are not final yet, a conflict is assumed, to be safe.
+If it has more votes than that above the block, and the block is not final yet, a conflict is assumed.
 """
 
 
@@ -64,8 +72,8 @@ class CheckpointSigner:
             RefusedError: the node refused the statement.
         """
         with self._file.held() as votes:
-            newest = islice(votes.newest_first(), VOTES_COMPARED_MAX)
-            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in newest)))
+            compared = islice(_votes_in_question(votes, height), VOTES_COMPARED_MAX)
+            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in compared)))
             block_hash = _uncontradicted_hash(checkpoint_status, height, votes)
             vote = votes.at(height)
             if vote is None or anew:
@@ -144,6 +152,27 @@ async def create_checkpoint(
     return wanted, status
 
 
+def _votes_in_question(votes: VoteLog, height: int) -> Iterator[Vote]:
+    """Yield the highest vote, and the others at `height` or above. The lower ones were settled before those."""
+    newest = votes.newest_first()
+    yield from islice(newest, 1)
+    yield from takewhile(lambda vote: vote.height >= height, newest)
+
+
+def _conflicting_vote(status: Checkpoints, height: int, votes: VoteLog) -> Vote | None:
+    """Return the earlier vote that forbids a vote for the node's block at `height`, if there is one."""
+    same = votes.at(height)
+    if same is not None and same.hash != status.chain[height]:
+        return same
+    highest = status.find_contradiction(islice(votes.newest_first(), 1))
+    if highest is not None and not status.is_overtaken(highest.height):
+        return highest
+    if same is not None or height <= status.final_height:
+        return None
+    above = takewhile(lambda vote: vote.height > height, votes.newest_first())
+    return next((vote for vote in above if status.chain.get(vote.height) != vote.hash), None)
+
+
 def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: VoteLog) -> bytes:
     """Return the hash of the node's block at `height`, for an administrator to vote for.
 
@@ -154,9 +183,7 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
         raise RefusedError(
             f"the node has no block {height}: its tip is at height {checkpoint_status.height}"
         ).with_values(expected=f"a chain with block {height}", got=f"a tip at {checkpoint_status.height}")
-    same = votes.at(height)
-    contradicts = same is not None and same.hash != found
-    vote = same if contradicts else checkpoint_status.find_contradiction(votes.newest_first())
+    vote = _conflicting_vote(checkpoint_status, height, votes)
     if vote is None:
         return found
     here = checkpoint_status.chain.get(vote.height)

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 FOLDER: Final = "votes"
 NAME_BYTES: Final = 8
 PRIVATE_MODE: Final = 0o700
+VOTES_IN_MEMORY: Final = 1_024
+"""A witness keeps at least this many of its highest votes in memory. A year of load adds over 100,000."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,33 +72,58 @@ class VoteLog:
 
     def __init__(self, file: BinaryIO, what: str) -> None:
         """Load the votes from an open file, and truncate an incomplete last line. `what` names the file in errors."""
+        self._what = what
+        self._votes: dict[int, Vote] = {}
+        self._lowest = 0
+        """Votes below this height are only in the file."""
+        self._read_bytes, self._last_line = 0, b""
+        self.continue_with(file)
+
+    def continue_with(self, file: BinaryIO) -> None:
+        """Use the same file after it was opened again, and load only the votes that were added since."""
         self._file = file
-        content = file.read()
-        whole = content.rfind(b"\n") + 1
-        if whole < len(content):
-            file.truncate(whole)
-        self._votes = {}
-        for line in content[:whole].splitlines():
-            vote = Vote.decode(line, what)
+        file.seek(self._read_bytes - len(self._last_line))
+        if file.read(len(self._last_line)) != self._last_line:  # the file was replaced
+            self._votes, self._lowest, self._read_bytes, self._last_line = {}, 0, 0, b""
+            file.seek(0)
+        for line in file:
+            if not line.endswith(b"\n"):
+                file.truncate(self._read_bytes)
+                break
+            self._remember(Vote.decode(line, self._what))
+            self._read_bytes, self._last_line = self._read_bytes + len(line), line
+
+    def _remember(self, vote: Vote) -> None:
+        if vote.height >= self._lowest:
             self._votes[vote.height] = vote
+        if len(self._votes) >= 2 * VOTES_IN_MEMORY:
+            self._lowest = sorted(self._votes)[-VOTES_IN_MEMORY]
+            self._votes = {height: item for height, item in self._votes.items() if height >= self._lowest}
+
+    def _older(self) -> dict[int, Vote]:
+        self._file.seek(0)
+        votes = (Vote.decode(line, self._what) for line in self._file)
+        return {vote.height: vote for vote in votes if vote.height < self._lowest}
 
     def at(self, height: int) -> Vote | None:
         """Return this key's checkpoint vote for a block height, or None if it has not voted there."""
-        return self._votes.get(height)
+        return (self._votes if height >= self._lowest else self._older()).get(height)
 
     def newest_first(self) -> Iterator[Vote]:
         """Yield all votes, from the highest block down."""
-        return iter(sorted(self._votes.values(), key=lambda vote: -vote.height))
+        yield from sorted(self._votes.values(), key=lambda vote: -vote.height)
+        if self._lowest:
+            yield from sorted(self._older().values(), key=lambda vote: -vote.height)
 
     def keep(self, vote: Vote) -> None:
         """Append a vote and fsync it; only then may it be signed. Raise ValueError if it contradicts an earlier one."""
-        before = self._votes.get(vote.height)
+        before = self.at(vote.height)
         if before is not None and before.hash != vote.hash:
             raise ValueError(f"this key already voted for {before.hash.hex()} at height {vote.height}")
         self._file.write(vote.encode())
         self._file.flush()
         sync_descriptor(self._file.fileno())
-        self._votes[vote.height] = vote
+        self._remember(vote)
 
 
 class VoteFile:
@@ -104,6 +131,7 @@ class VoteFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
+        self._log: VoteLog | None = None
 
     @classmethod
     def of(cls, data_dir: DataDir, key: bytes, network_id: bytes) -> Self:
@@ -118,5 +146,8 @@ class VoteFile:
         with self.path.open("a+b") as file:
             lock(file.fileno(), wait=True)
             sync_folder(self.path.parent)
-            file.seek(0)
-            yield VoteLog(file, str(self.path))
+            if self._log is None:
+                self._log = VoteLog(file, str(self.path))
+            else:
+                self._log.continue_with(file)
+            yield self._log

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
@@ -60,9 +60,9 @@ class Witness:
         depth: int,
         tell: Callable[[WitnessReport], None],
     ) -> None:
-        """Set up automatic checkpoint votes for every `every`-th block, each cast once `depth` blocks follow it.
+        """Set up automatic checkpoint votes for every `every`-th block and for blocks with registrations.
 
-        `tell` is called with a report whenever the status changes.
+        Each is cast once `depth` blocks follow it. `tell` is called with a report whenever the status changes.
         """
         self._client = client
         self._author = author
@@ -71,13 +71,19 @@ class Witness:
         self._depth = depth
         self._on_report = tell
         self._last_report: WitnessReport | None = None
+        self._signers: dict[bytes, CheckpointSigner] = {}
 
-    async def run(self) -> None:
-        """At every new tip, vote to make the blocks final that are now deep enough. Run until cancelled."""
+    async def run(self, new_client: Callable[[], NodeApi] | None = None) -> None:
+        """At every new tip, vote to make the blocks final that are now deep enough. Run until cancelled.
+
+        If given, `new_client` supplies an unopened client for each attempt, which can thus have a renewed token.
+        """
         while True:
             try:
-                async with aclosing(self._client.events()) as events:
-                    async for name, _ in events:
+                async with AsyncExitStack() as stack:
+                    if new_client is not None:
+                        self._client = await stack.enter_async_context(new_client())
+                    async for name, _ in await stack.enter_async_context(aclosing(self._client.events())):
                         if name == "tip":
                             await self.look()
             except ClientError as error:
@@ -94,17 +100,28 @@ class Witness:
             return self._report("waiting", f"{key.hex()} is not an administrator's key")
         if checkpoint_status.quorum > 1 and not status.content.get("peers"):
             return self._report("waiting", "the node has no peers, so the others may be on another chain")
-        voucher = CheckpointSigner.of(self._data_dir, self._author.key, status.network_id)
+        if status.network_id not in self._signers:
+            self._signers[status.network_id] = CheckpointSigner.of(
+                self._data_dir, self._author.key, status.network_id
+            )
+        refusal = None
         for height in checkpoint_status.due(key, every=self._every, depth=self._depth):
             try:
-                await voucher.vouch(self._client, height)
-            except Contradiction as error:
-                return self._report("refused", error.diagnostics(), height=height)
+                await self._signers[status.network_id].vouch(self._client, height)
+                refusal = None
+            except Contradiction as error:  # a higher block may be above the vote for a stale one
+                refusal = refusal or (height, error)
+        if refusal is not None:
+            return self._report("refused", refusal[1].diagnostics(), height=refusal[0])
         return self._report_progress(checkpoint_status, key)
 
     def _report_progress(self, checkpoint_status: Checkpoints, key: bytes) -> None:
         """Report the block that the administrator `key` last voted to make final, and the block to vote for next."""
         following, tip = checkpoint_status.next_due(every=self._every, depth=self._depth)
+        deepest = checkpoint_status.height - self._depth
+        sooner = [at for at in checkpoint_status.registration_heights() if deepest < at < following]
+        if sooner and sooner[0] in checkpoint_status.registrations:
+            following, tip = sooner[0], sooner[0] + self._depth
         plan = f"block {following} is next, when the tip is at {tip}"
         mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)
         if mine is None:

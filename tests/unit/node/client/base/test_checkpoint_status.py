@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from facechain.node.client.base.checkpoint_status import Checkpoints
 from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.witnessing import vote_file
 from facechain.node.client.witnessing.vote_file import Vote, VoteFile
 
 ALICE, BOB, CAROL, DAVE = (bytes([number]) * 32 for number in range(1, 5))
@@ -126,3 +128,34 @@ def test_a_damaged_file_is_not_guessed_at(tmp_path: Path) -> None:
     file.path.write_text('{"height": 1}\n')
     with pytest.raises(CheckFailedError, match="without it the key may contradict itself"), file.held():
         pass
+
+
+@pytest.mark.parametrize(
+    "tip, registrations, due",
+    [
+        (10, [5], ()),
+        (11, [5], (5,)),
+        (14, [5, 6, 7], (7,)),
+        (20, range(3, 21), (4, 8, 12)),
+        (30, [5, 15], (5, 13, 15, 23)),
+        (60, [5], (5, 13, 21, 37)),
+        (127, [5], (64,)),
+    ],
+)
+def test_blocks_with_registrations_are_due_at_their_depth(tip, registrations, due):
+    assert replace(board(tip), registrations=frozenset(registrations)).due(ALICE, every=64, depth=6) == due
+
+
+def test_long_vote_file_is_read_in_parts_and_forgets_no_vote(tmp_path, monkeypatch):
+    monkeypatch.setattr(vote_file, "VOTES_IN_MEMORY", 2)
+    ours, theirs = VoteFile(tmp_path / "key.jsonl"), VoteFile(tmp_path / "key.jsonl")
+    for height in range(1, 10):
+        with (theirs if height % 3 else ours).held() as votes:
+            votes.keep(vote(height))
+    with ours.held() as votes:
+        assert [item.height for item in votes.newest_first()] == list(range(9, 0, -1))
+        with pytest.raises(ValueError, match="already voted"):
+            votes.keep(vote(1, branch=1))
+    ours.path.write_bytes(vote(20).encode())
+    with ours.held() as votes:
+        assert list(votes.newest_first()) == [vote(20)]

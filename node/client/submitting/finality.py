@@ -1,0 +1,70 @@
+"""Waits until registrations are final, so that their proof files verify for anybody who has the genesis file."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from ..base.errors import CheckFailedError
+from .statement_signing import status_if_held
+
+if TYPE_CHECKING:
+    from ..base.checkpoint_status import Checkpoints
+    from ..base.low_level_client import NodeApi
+
+POLL_SECONDS: Final = 1.0
+REPORTED_BLOCKS: Final = 256
+"""A node reports which of this many newest blocks have registrations."""
+_RESUME: Final = "`facechain submit --resume --wait final`"
+
+
+async def wait_until_final(
+    client: NodeApi, statements: Sequence[bytes], *, timeout_seconds: float, all_blocks: bool = False
+) -> int:
+    """Wait until a checkpoint that auditors can follow covers the statements, and return its height.
+
+    With `all_blocks`, it must also cover every registration that is on the chain now.
+
+    Raises:
+        CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
+    """
+    clock = asyncio.get_running_loop().time
+    deadline, waiting = clock() + timeout_seconds, list(statements)
+    height = _last_registration(await client.checkpoints()) if all_blocks else 0
+    while True:
+        # The checkpoint is read first, because a statement at or below it can no longer move.
+        checkpoints = await client.checkpoints()
+        final = checkpoints.final_height if checkpoints.links is None else checkpoints.links.height
+        while waiting and await _is_covered(client, waiting[-1], final):
+            waiting.pop()
+        if not waiting and final >= height:
+            return final
+        if clock() + POLL_SECONDS > deadline:
+            reach = (
+                f"proofs verify on other machines up to block {final}"
+                if final
+                else "there is no checkpoint yet"
+            )
+            raise CheckFailedError(
+                f"the images are registered, but not final after {timeout_seconds:g} s: {reach}",
+                advice=f"`facechain checkpoint show` lists the missing votes; to keep waiting, run {_RESUME}",
+            ).with_values(expected=f"a checkpoint within {timeout_seconds:g} s", got=f"one at height {final}")
+        await asyncio.sleep(POLL_SECONDS)
+
+
+def _last_registration(checkpoints: Checkpoints) -> int:
+    """Return a height above which the chain has no registration that is not final."""
+    if "registrations" not in checkpoints.content:  # release 0.6.0 or an earlier one
+        return checkpoints.height
+    return max(checkpoints.registrations, default=checkpoints.height - REPORTED_BLOCKS)
+
+
+async def _is_covered(client: NodeApi, statement: bytes, final: int) -> bool:
+    status = await status_if_held(client, statement)
+    if status is None:
+        raise CheckFailedError(
+            f"the node has lost the statement {statement.hex()} before it was final",
+            advice=f"to send it again, run {_RESUME}",
+        )
+    return status.height is not None and status.height <= final

@@ -1,0 +1,91 @@
+"""The real witness beside a simulated node, and the rule of release 0.6.0 for comparison.
+
+A witness gets the node's own JSON views in place of HTTP responses. Its vote file is a real one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from facechain.consensus.payloads import Checkpoint
+from facechain.node.api.base.chain_snapshot import SnapshotReader
+from facechain.node.api.views.accounts import account_view
+from facechain.node.api.views.checkpoints import checkpoints_view
+from facechain.node.api.views.node_status import live_status
+from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.responses import Account, NodeStatus
+from facechain.node.client.submitting.statement_signing import Author
+from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
+from facechain.node.client.witnessing.vote_file import VoteFile
+from facechain.node.client.witnessing.witness import RETRY_SECONDS, Witness
+from facechain.node.settings.data_dir import DataDir
+
+
+class SimClient:
+    """The methods of `NodeApi` that a witness calls."""
+
+    def __init__(self, node, on_vote):
+        self._node, self._on_vote, self._reader = node, on_vote, SnapshotReader(node.chain)
+
+    async def status(self):
+        return NodeStatus.of(live_status(self._node.node))
+
+    async def checkpoints(self, at=()):
+        return Checkpoints.of(
+            self._reader._compute(lambda snapshot: checkpoints_view(snapshot, None, tuple(at)))
+        )
+
+    async def account(self, key):
+        pooled = self._node.next_sequence(key)
+        return Account.of(
+            self._reader._compute(lambda snapshot: account_view(snapshot, key, pooled_sequence=pooled))
+        )
+
+    async def submit(self, statement):
+        self._on_vote(statement.author, Checkpoint.decode(statement.payload))
+        (answer,) = await self._node.node.submit([statement])
+        if not answer.queued:
+            raise NodeRefused(answer.refusal.code, answer.refusal.message)
+
+
+class OldWitness:
+    """Votes only for every 64th block, and leaves a stale one only for votes at the same height or a checkpoint."""
+
+    def __init__(self, client, author, data_dir, *, every, depth, tell):
+        self._client, self._key, self._every, self._depth = client, author.key, every, depth
+        self._file = VoteFile.of(data_dir, author.key.public, author.network_id)
+        self._signer = CheckpointSigner(author.key, author.network_id, self._file)
+
+    async def look(self):
+        with self._file.held() as log:
+            votes = list(log.newest_first())
+        status = await self._client.checkpoints(vote.height for vote in votes)
+        height = (status.height - self._depth) // self._every * self._every
+        is_due = height >= max(status.final_height, 1) and self._key.public not in status.approvals(height)
+        if is_due and status.find_contradiction(votes) is None:
+            await self._signer.vouch(self._client, height)
+
+
+async def run_witness(node, key, folder, *, depth, is_old, on_vote):
+    """Let a witness look at each new tip of a running node, and again a second after a refusal."""
+    author = Author(key=key, network_id=node.chain.network_id)
+    witness = (OldWitness if is_old else Witness)(
+        SimClient(node, on_vote),
+        author,
+        DataDir(root=folder),
+        every=BLOCKS_BETWEEN,
+        depth=depth,
+        tell=lambda _: None,
+    )
+    moved = asyncio.Event()
+    node.node.runner.moved.subscribe(lambda *_: moved.set())
+    while True:
+        await moved.wait()
+        moved.clear()
+        try:
+            await witness.look()
+        except ClientError:
+            await asyncio.sleep(RETRY_SECONDS)
+            moved.set()
