@@ -29,6 +29,7 @@ from ...media.system.install_hints import (
     onnx_runtime_repair_hint,
     opencv_repair_hint,
 )
+from ...media.system.resources import free_inodes
 from ...media.system.users import is_root
 from ..clock_health import future_tip_advice
 from ..index.chain_index import ChainReader
@@ -57,6 +58,8 @@ FREE_DISK_BYTES_MIN: Final = 2**30
 
 It adds the store's current size to this, because an upgrade needs room for a second copy.
 """
+FREE_INODES_MIN: Final = 50_000
+"""`facechain doctor` warns if fewer files than this can be created: about two days of a producer's images."""
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """`facechain doctor` warns if the last checkpoint is more than this many blocks old: four times the usual gap."""
 CONNECT_SECONDS: Final = 3.0
@@ -112,6 +115,7 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
         yield warning("file system", f"the store is on a network share ({kind})", SHARE_ADVICE)
     yield _genesis(config)
     yield _disk(config)
+    yield from _inodes(config)
     yield _descriptors(config)
     if config.mine:
         yield _mining_key(config)
@@ -253,8 +257,7 @@ def _genesis(config: NodeConfig) -> DoctorFinding:
 
 
 def _disk(config: NodeConfig) -> DoctorFinding:
-    place = next(folder for folder in (config.data_dir, *config.data_dir.parents) if folder.exists())
-    free = shutil.disk_usage(place).free
+    free = shutil.disk_usage(_nearest_existing(config.data_dir)).free
     file = config.layout.store / DATA_NAME
     needed = FREE_DISK_BYTES_MIN + (file.stat().st_size if file.exists() else 0)
     found = f"{free / 2**30:.1f} GiB free"
@@ -263,6 +266,28 @@ def _disk(config: NodeConfig) -> DoctorFinding:
             "disk", found, f"free disk space: {needed / 2**30:.1f} GiB are enough for growth and an upgrade"
         )
     return good("disk", found)
+
+
+def _inodes(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check that more files can be created, also where `objects/` is a disk of its own. Each image takes an inode."""
+    places = _nearest_existing(config.data_dir), _nearest_existing(config.layout.objects)
+    counts = [(free, place) for place in places if (free := free_inodes(place)) is not None]
+    if not counts:
+        return
+    free, place = min(counts)
+    cure = (
+        f"delete files on the disk of {place}, or move to a file system with more inodes; `df -i` counts them"
+    )
+    if free >= FREE_INODES_MIN:
+        yield good("inodes", f"{free:,} free")
+    elif free:
+        yield warning("inodes", f"only {free:,} more files can be created", cure)
+    else:
+        yield problem("inodes", "none is free, so no file can be created, whatever space is left", cure)
+
+
+def _nearest_existing(path: Path) -> Path:
+    return next(folder for folder in (path, *path.parents) if folder.exists())
 
 
 def _descriptors(config: NodeConfig) -> DoctorFinding:

@@ -92,7 +92,7 @@ def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFind
             "theft",
             f"open proposals come from keys that are reported as stolen: {', '.join(sorted(reported))}",
             "do not approve them; a thief can report other keys too, so ask the owners which key was stolen, "
-            'and follow "If a key is stolen" in the manual',
+            "and run `facechain role revoke-stolen` for that one",
         )
 
 

@@ -140,3 +140,13 @@ def test_a_node_that_has_banned_all_its_peers_is_found() -> None:
     assert (own.state, "peers unban" in own.cure) == (CheckSeverity.WARNING, True)
     assert [item.name for item in doctor_checks.examine_peers(0, named, [])] == ["peer", "peers"]
     assert not list(doctor_checks.examine_peers(1, [], [ban]))
+
+
+@pytest.mark.parametrize(
+    "total, free, state", [(10**6, 0, "problem"), (10**6, 900, "warning"), (10**6, 10**5, None), (0, 0, None)]
+)
+def test_lack_of_inodes_is_found(config, monkeypatch, total, free, state):
+    fields = list(os.statvfs(config.data_dir))
+    fields[5:8] = total, free, free
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result(fields))
+    assert bad(config).get("inodes", [None])[0] == state
