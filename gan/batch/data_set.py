@@ -65,6 +65,7 @@ def write_data_set(
         model=training,
         terms=recorded_terms(facts.stages) or terms_of(training),
         is_declared=is_declared,
+        variety=None if options.portraits is None or is_declared else options.portraits.variety,
         columns={
             CLUSTER: "its cluster, which the files in `clustering/` describe.",
             **({} if options.portraits is None else PORTRAIT_COLUMNS),

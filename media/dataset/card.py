@@ -7,7 +7,7 @@ the images and the table, or a second batch of the same name would load as the f
 
 from __future__ import annotations
 
-import hashlib
+import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -15,19 +15,24 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from ...consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
+from ...consensus.base.hashing import sha256
 from ..files.atomic_write import write_file
 from ..marks.generator_model import VERSION_DETAIL, model_label
 from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
+from .built_in_models import VARIETIES, ModelFacts, facts_of
+from .croissant import Description, write_croissant
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
-from .table import IMAGES, METADATA_FILE, read_text
+from .table import FILE_NAME, IMAGES, METADATA_FILE, read_text
+from .table_summary import TableSummary, summarize_table
 
 CARD_FILE: Final = "README.md"
 CARD_BYTES_MAX: Final = 2**23
 PORTRAITS_TERMS: Final = (
     "CC BY 4.0: commercial use is allowed, with credit to FairFace (Kärkkäinen and Joo 2021)"
 )
+PORTRAITS_LICENSE: Final = "https://creativecommons.org/licenses/by/4.0/"
 FAIRFACE_CREDIT: Final = (
     'Kimmo Kärkkäinen and Jungseock Joo, "FairFace: Face Attribute Dataset for Balanced Race, Gender, and Age for '
     'Bias Measurement and Mitigation", WACV 2021, <https://github.com/joojs/fairface>'
@@ -42,6 +47,8 @@ PORTRAIT_COLUMNS: Final = {
     ),
     **PERSON_ID_COLUMN,
 }
+_NOT_LOADED: Final = frozenset({".avif", ".heic"})
+"""The suffixes of fetched files that the image loader of `datasets` does not know."""
 _BEGIN: Final = "<!-- facechain writes the registration from here -->"
 _END: Final = "<!-- to here -->"
 
@@ -78,29 +85,41 @@ class DataCard:
     suffixes: tuple[str, ...] = (".png",)
     notes: tuple[str, ...] = ()
     """Further paragraphs, as plain text."""
+    variety: str | None = None
+    """The variety of a batch of portraits."""
+
+    @property
+    def facts(self) -> ModelFacts | None:
+        """What is known about the generator, if it is a built-in one that made the images."""
+        return None if self.model is None or self.is_declared else facts_of(self.model.artifact)
 
 
 def write_card(folder: Path, card: DataCard) -> None:
-    """Write the card of a folder whose table is complete. `add_registration` fills in its last section.
+    """Write the card and the Croissant file of a folder whose table is complete.
 
-    What a user wrote below an earlier card is kept.
+    `add_registration` fills in the card's last section. What a user wrote below an earlier card is kept.
     """
+    table = summarize_table(folder, counted=(PERSON_ID, *ATTRIBUTES) if card.variety else ())
+    write_croissant(folder, _description(card), table)
     below = (read_text(folder / CARD_FILE, CARD_BYTES_MAX) or "").partition(_END)[2] or "\n"
     by_meaning: dict[str, list[str]] = {}
     for name, meaning in card.columns.items():
         by_meaning.setdefault(meaning, []).append(f"`{name}`" if name.isidentifier() else _as_text(name))
     lines = [
-        *_header(folder, card),
+        *_header(card, table),
         f"\n# {card.title}\n",
         *_origin(card),
         "\n## Columns\n",
         "- `image`: the image.",
         *(f"- {', '.join(names)}: {meaning}" for meaning, names in by_meaning.items()),
         *(f"\n{_as_text(note)}" for note in card.notes),
+        *_unknown_suffixes(card),
         (
             "\nAfter you edit the table or move this folder, pass "
             '`download_mode="force_redownload"` to `datasets.load_dataset`, or it uses its cache.\n'
         ),
+        *_make_up(card, table),
+        *_about_model(card.facts),
         _section("This batch is not registered yet. Its author can register it with `facechain submit`."),
     ]
     write_file(folder / CARD_FILE, ("\n".join(lines) + below).encode(errors="replace"))
@@ -151,34 +170,98 @@ def _section(*paragraphs: str) -> str:
     return "\n\n".join((_BEGIN, "## Registration", *paragraphs, _END))
 
 
-def _header(folder: Path, card: DataCard) -> Iterator[str]:
-    with (folder / METADATA_FILE).open("rb") as table:
-        contents = hashlib.file_digest(table, lambda: hashlib.sha256(card.images_hash)).hexdigest()
+def _header(card: DataCard, table: TableSummary) -> Iterator[str]:
+    contents = sha256(card.images_hash + bytes.fromhex(table.sha256)).hex()
     yield "---"
     yield f"license: {license_of(card.terms)}"
     yield f"configs:\n- config_name: default\n  description: contents {contents}"
     yield "  data_files:\n  - split: train\n    path:"
     yield from (f"    - {IMAGES}/*{suffix}" for suffix in card.suffixes)
-    yield f"    - {METADATA_FILE}\ntags:\n- synthetic\n---"
+    yield f"    - {METADATA_FILE}"
+    # Stated types keep a user from adding columns, so they are stated only where `datasets` would guess wrongly.
+    if table.has_late_types and all(table.types.values()):
+        yield "  features:\n  - name: image\n    dtype: image"
+        yield from (
+            f'  - name: {json.dumps(name)}\n    dtype: "{kind}"' for name, kind in table.types.items()
+        )
+    yield "tags:\n- synthetic\n---"
+
+
+def _unknown_suffixes(card: DataCard) -> Iterator[str]:
+    if unknown := [suffix for suffix in card.suffixes if suffix in _NOT_LOADED]:
+        yield (
+            f"\n**`datasets` cannot load the images that end in {' or '.join(unknown)}.** "
+            f"Open the files that `{FILE_NAME}` names in `{METADATA_FILE}` with Pillow instead."
+        )
+
+
+def _make_up(card: DataCard, table: TableSummary) -> Iterator[str]:
+    if card.variety is None:
+        return
+    yield "## Make-up\n"
+    yield f"- **People:** {len(table.counts[PERSON_ID]):,}"
+    yield f"- **Variety:** {card.variety}. {VARIETIES[card.variety]}"
+    yield "\n| requested | images |\n|---|---|"
+    for name, values in ATTRIBUTES.items():
+        counts = table.counts[name]
+        yield f"| `{name}` | {', '.join(f'{value}: {counts[value]:,}' for value in values if counts[value])} |"
+    yield ""
+
+
+def _about_model(facts: ModelFacts | None) -> Iterator[str]:
+    if facts is not None:
+        limits = (*facts.limits, *facts.biases, facts.privacy)
+        for heading, sentences in (("What is behind the faces", facts.lineage), ("Limits", limits)):
+            yield from (f"## {heading}\n", *(f"- {sentence}" for sentence in sentences), "")
+
+
+def _description(card: DataCard) -> Description:
+    model = (
+        "a generator that is not recorded"
+        if card.model is None
+        else f"the generator {_model_name(card.model)}"
+    )
+    origin = (
+        f"The author declares that {model} made the images."
+        if card.is_declared
+        else f"The images are registered as made by {model}."
+    )
+    return Description(
+        title=card.title,
+        origin=origin + ("" if card.variety is None else f" Their variety is {card.variety}."),
+        license=PORTRAITS_LICENSE if card.terms == PORTRAITS_TERMS else card.terms,
+        credit="; ".join(_credits(card)) or None,
+        facts=card.facts,
+        meanings={name: meaning.replace("**", "") for name, meaning in card.columns.items()},
+        suffixes=card.suffixes,
+    )
+
+
+def _model_name(model: ModelRecord) -> str:
+    is_celeba = model.artifact.hex() in CELEBA_GENERATORS
+    return "celeba-32" if is_celeba else model_label(model.name, dict(model.details).get(VERSION_DETAIL))
+
+
+def _credits(card: DataCard) -> Iterator[str]:
+    terms = card.terms or ""
+    if PORTRAITS_TERMS in terms or (card.model is not None and card.model.artifact == PORTRAITS_SHA256):
+        yield FAIRFACE_CREDIT
+    if CELEBA_TERMS in terms:
+        yield CELEBA_CREDIT
 
 
 def _origin(card: DataCard) -> Iterator[str]:
     generator, model, terms = "not recorded", card.model, card.terms or ""
     if model is not None:
-        weights = model.artifact.hex()
-        label = model_label(model.name, dict(model.details).get(VERSION_DETAIL))
-        generator = "celeba-32" if weights in CELEBA_GENERATORS else _as_text(label)
+        weights, generator = model.artifact.hex(), _as_text(_model_name(model))
         generator += f" (SHA-256 `{weights}`)" if any(model.artifact) else ""
     yield f"- **Generator:** {generator}"
     if card.is_declared:
         yield "- **Origin:** declared by the author. Another program made the images, and they cannot be regenerated."
     yield f"- **Terms:** {_as_text(terms or 'not stated, so ask the author before you use the images')}"
     if terms == PORTRAITS_TERMS:
-        yield "- **Licence:** <https://creativecommons.org/licenses/by/4.0/>"
-    if PORTRAITS_TERMS in terms or (model is not None and model.artifact == PORTRAITS_SHA256):
-        yield f"- **Credit:** {FAIRFACE_CREDIT}"
-    if CELEBA_TERMS in terms:
-        yield f"- **Credit:** {CELEBA_CREDIT}"
+        yield f"- **Licence:** <{PORTRAITS_LICENSE}>"
+    yield from (f"- **Credit:** {credit}" for credit in _credits(card))
 
 
 def _as_text(text: str) -> str:

@@ -1,7 +1,7 @@
 """Checks that a data set's card leads Hugging Face's `datasets` only to files that an audit checks.
 
 `datasets` takes its files from the patterns under `configs` in the card's header, which `.huggingface.yaml` can
-replace. Without patterns, it chooses among all visible files by their names.
+replace. Without patterns, it chooses among all visible files by their names. A Croissant file is checked likewise.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from ..files.file_sources import LEADS_OUT
 from ..files.image_finder import join_names
 from . import layout
 from .card import CARD_BYTES_MAX, license_of
+from .croissant import FILE_BYTES_MAX, read_sources
 from .label_tables import TABLE_SUFFIXES, sidecar_names
 from .reader import Contents, outer_file
 
@@ -47,7 +48,13 @@ _HARMLESS_KEYS: Final = frozenset(
 _LOADED_TEXT: Final = (*TABLE_SUFFIXES, ".json", ".txt", ".xml")
 _OWN_TEXTS: Final = frozenset(
     {
-        *(layout.CARD_FILE, layout.BATCH_FILE, layout.MANIFEST_FILE, layout.REGISTRATION_FILE),
+        *(
+            layout.CARD_FILE,
+            layout.BATCH_FILE,
+            layout.MANIFEST_FILE,
+            layout.REGISTRATION_FILE,
+            layout.CROISSANT_FILE,
+        ),
         *(
             layout.HASHES_FILE,
             layout.EXPRESSIONS_FILE,
@@ -85,6 +92,7 @@ def check_card(contents: Contents, terms: Collection[str | None]) -> CardCheck:
         return CardCheck(
             problems=(f"the card's header cannot be read, so it may lead anywhere ({error!s:.200})",)
         )
+    problems += tuple(files.check_croissant())
     is_guided = bool(configs) and all(
         config.get("data_files") or config.get("data_dir") for config in configs
     )
@@ -152,7 +160,7 @@ class _Files:
 
     def check_patterns(self, patterns: Sequence[str], *, has_features: bool) -> Iterator[str]:
         """Yield what is wrong with the patterns of one split."""
-        if outside := [item for item in patterns if LEADS_OUT.search(item) or re.search(r":|\\", item)]:
+        if outside := list(filter(_leads_out, patterns)):
             yield f"the card leads `datasets` out of the data set, to {join_names(outside)}"
             return
         found = {name for pattern in patterns for name in self._matches(pattern)}
@@ -163,6 +171,29 @@ class _Files:
             yield "the card lets `datasets` take images from the cells of a table"
         if others:
             yield f"the card leads `datasets` to files that were not checked: {join_names(sorted(others))}"
+
+    def check_croissant(self) -> Iterator[str]:
+        """Yield what is wrong with the Croissant file, if there is one."""
+        name = layout.CROISSANT_FILE
+        if name not in self._contents.names:
+            return
+        try:
+            sources = read_sources(self._contents.read_text(name, FILE_BYTES_MAX) or "")
+        except (ValueError, RecursionError) as error:
+            yield f"{name} cannot be read, so it may lead anywhere ({error!s:.200})"
+            return
+        if sources.has_own_records:
+            yield f"{name} has records of its own, which were not checked"
+        if outside := list(filter(_leads_out, sources.patterns)):
+            yield f"{name} leads a loader out of the data set, to {join_names(outside)}"
+        patterns = [posixpath.normpath(item) for item in sources.patterns]
+        found = {
+            file
+            for pattern in patterns
+            for file in (*fnmatch.filter(self._all, pattern), *self._matches(pattern))
+        }
+        if others := found - self._images - self._tables:
+            yield f"{name} leads a loader to files that were not checked: {join_names(sorted(others))}"
 
     def _matches(self, pattern: str) -> Iterator[str]:
         parts = posixpath.normpath(pattern).split("/")
@@ -186,6 +217,11 @@ class _Files:
             else set()
         )
         return tuple(sorted(name for name in names - sidecars if posixpath.basename(name) not in _OWN_TEXTS))
+
+
+def _leads_out(pattern: str) -> bool:
+    """Return whether a pattern is absolute or a URL, or has `..`. A backslash could be any of these on Windows."""
+    return LEADS_OUT.search(pattern) is not None or ":" in pattern or "\\" in pattern
 
 
 def _splits(data_files: Any) -> Iterator[list[str]]:

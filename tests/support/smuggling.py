@@ -157,6 +157,18 @@ FAILING = {
         lambda folder: (folder / ".link").is_symlink() or (folder / ".link").symlink_to("../elsewhere"),
         edit("README.md", PATTERN, b"- .link/*.png"),
     ),
+    "a Croissant file that leads out": edit("croissant.json", b'"images/*.png"', b'"../elsewhere/*.png"'),
+    "a Croissant file with another table": both(
+        add("labels.txt", FALSE_TABLE),
+        edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"contentUrl": "labels.txt"'),
+    ),
+    "a Croissant file with another name for a URL": both(
+        edit("croissant.json", b'"@language"', b'"a": "sc:content", "b": "a:Url", "@language"'),
+        edit("croissant.json", b'"contentUrl": "metadata.jsonl"', b'"b": "https://example.org/a.jsonl"'),
+    ),
+    "a Croissant file with its own records": edit(
+        "croissant.json", b'"@id": "default",', b'"@id": "default", "data": [{}],'
+    ),
     "a column with further files": both(
         beside, edit_rows(lambda row: row | {"a_file_name": "../elsewhere/00000000.png"})
     ),

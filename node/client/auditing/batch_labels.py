@@ -65,6 +65,7 @@ class PartLabels:
                     PortraitOptions.from_details(details),
                     details.get("checkpoint_sha256", ""),
                 )
+        self.variety = None if self._portraits is None else self._portraits[1].variety
         clustering = provenance.stage(provenance.header.clustering)
         details = {} if clustering is None else dict(clustering.stage.details)
         self.digest = details.get(DIGEST_DETAIL)
@@ -88,7 +89,7 @@ class ChainLabels:
     def __init__(self, batch: RegisteredBatch) -> None:
         self.parts = {part: PartLabels(part.provenance, part.seed) for part in batch.parts}
         first = self.parts[batch.parts[0]]
-        self.digest, self.committed = first.digest, first.committed
+        self.digest, self.committed, self.variety = first.digest, first.committed, first.variety
         self.needs_table = any(labels.needs_table for labels in self.parts.values())
 
     def of(self, image: BatchMember) -> dict[str, object]:

@@ -91,6 +91,7 @@ def write_data_set(
         model=None if provenance.model is None else provenance.model.stage,
         terms=registration.terms,
         is_declared=has_declared_origin(provenance),
+        variety=chain.variety,
         columns={name: meanings[name] for name in derived},
         suffixes=tuple(sorted({name[name.rindex(".") :] for name in names.values()})),
         notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)

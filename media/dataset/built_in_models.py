@@ -1,0 +1,83 @@
+"""What a data set's card and its Croissant file say about the built-in generators, which are known by their hashes.
+
+These are the facts of the models' own cards that a licence review or a study of bias asks for first.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from ...consensus.audit.model_terms import CELEBA_GENERATORS
+from ..portraits.recipe import PORTRAITS_SHA256
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ModelFacts:
+    """Sentences about a generator, as plain text."""
+
+    lineage: tuple[str, ...]
+    """The data and the networks that took part in making it."""
+    biases: tuple[str, ...]
+    limits: tuple[str, ...]
+    privacy: str
+
+
+_PRIVACY: Final = (
+    "The generator was trained without differential privacy, and a face may resemble a real person."
+)
+
+PORTRAITS: Final = ModelFacts(
+    lineage=(
+        "The generator learned from 16,923 photographs of FairFace (CC BY 4.0).",
+        "YuNet (MIT; trained on WIDER FACE) found the faces in them.",
+        "A small network that was trained on FairFace estimated their attributes.",
+        (
+            "dlib's face recogniser (public domain; trained on FaceScrub, VGG Face and images from the web) "
+            "described each person, and was part of a loss."
+        ),
+        (
+            "EfficientNet-Lite1 (Apache-2.0; trained on ImageNet) and ViT-S/16 (Apache-2.0; trained on ImageNet-21k "
+            "and ImageNet) were parts of the discriminator and of losses."
+        ),
+        "No weights of these networks are in the generator. The data sets behind them have terms of their own.",
+    ),
+    biases=(
+        "Sex is FairFace's binary label of appearance.",
+        "Skin tone is the lightness of the skin in the image, so a dark tone can also come out as dim light.",
+        "The training photographs were chosen as roughly frontal, lit and sharp.",
+    ),
+    limits=(
+        "The faces have 128x128 pixels, and are easy to tell from photographs.",
+        "Hair, clothes and background are often smeared, and teeth and glasses can be garbled.",
+        "Heads turn only a little, and the only expression is a smile.",
+    ),
+    privacy=_PRIVACY,
+)
+CELEBA: Final = ModelFacts(
+    lineage=(
+        "The generator learned from photographs of CelebA, which is available for non-commercial research only.",
+        (
+            "Its current version was also trained with losses on the features of EfficientNet-Lite (trained on "
+            "ImageNet) and of dlib's face recogniser (trained on FaceScrub, VGG Face and images from the web)."
+        ),
+    ),
+    biases=(
+        "CelebA shows celebrities. Young, light-skinned, made-up and smiling faces are over-represented.",
+    ),
+    limits=("The faces have 32x32 pixels.",),
+    privacy=_PRIVACY,
+)
+VARIETIES: Final = {
+    "low": "The faces have fewer flaws than at normal variety, and are more alike.",
+    "normal": "People and scenes are drawn as the generator learned them.",
+    "high": "People are exaggerated, and one person's images vary more than at normal variety.",
+}
+"""What each variety of `portraits` does."""
+
+
+def facts_of(weights: bytes) -> ModelFacts | None:
+    """Return the facts about the generator whose file has this hash, or None if it is not built in."""
+    if weights == PORTRAITS_SHA256:
+        return PORTRAITS
+    return CELEBA if weights.hex() in CELEBA_GENERATORS else None

@@ -1,0 +1,192 @@
+"""Writes `croissant.json`, which describes a batch folder to catalogues and loaders, and reads where such a file leads.
+
+Sources: Croissant Format Specification 1.0, and its Responsible AI vocabulary 1.0 (MLCommons).
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ..files.atomic_write import write_file
+from ..formats.identification import FORMATS
+from .layout import CROISSANT_FILE, IMAGES, METADATA_FILE
+from .table import FILE_NAME
+
+if TYPE_CHECKING:
+    from .built_in_models import ModelFacts
+    from .table_summary import TableSummary
+
+FILE_BYTES_MAX: Final = 2**23
+
+_VOCABULARY: Final = "http://mlcommons.org/croissant/"
+_TERMS: Final = (
+    "citeAs column extract field fileProperty fileObject fileSet format includes isLiveDataset jsonPath key md5 "
+    "parentField path recordSet references regex repeated replace samplingRate separator source subField transform "
+    "equivalentProperty"
+)
+_CONTEXT: Final = {
+    "@language": "en",
+    "@vocab": "https://schema.org/",
+    "sc": "https://schema.org/",
+    "cr": _VOCABULARY,
+    "rai": f"{_VOCABULARY}RAI/",
+    "dct": "http://purl.org/dc/terms/",
+    "conformsTo": "dct:conformsTo",
+    "data": {"@id": "cr:data", "@type": "@json"},
+    "examples": {"@id": "cr:examples", "@type": "@json"},
+    "dataType": {"@id": "cr:dataType", "@type": "@vocab"},
+    **{term: f"cr:{term}" for term in _TERMS.split()},
+}
+_DATA_TYPES: Final = {"bool": "sc:Boolean", "int64": "sc:Integer", "float64": "sc:Float", "string": "sc:Text"}
+_DEFINITIONS_MAX: Final = 16
+_RECORDS: Final = "default"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Description:
+    """What a Croissant file says about a batch, as plain text."""
+
+    title: str
+    origin: str
+    license: str | None
+    credit: str | None
+    facts: ModelFacts | None
+    meanings: Mapping[str, str]
+    suffixes: tuple[str, ...]
+
+
+def write_croissant(folder: Path, about: Description, table: TableSummary) -> None:
+    """Write the file of a folder whose table is complete."""
+    media_types = sorted(
+        {kind.media_type for kind in FORMATS if not kind.suffixes.isdisjoint(about.suffixes)}
+    )
+    content = {
+        "@context": _CONTEXT,
+        "@type": "sc:Dataset",
+        "conformsTo": f"{_VOCABULARY}1.0",
+        "name": re.sub(r"\W+", "-", about.title.replace(",", "")).lower(),
+        "description": f"{about.title}. {about.origin}",
+        "license": about.license,
+        "citeAs": about.credit,
+        "keywords": ["synthetic"],
+        **_responsible_ai(about),
+        "distribution": [
+            {
+                "@type": "cr:FileObject",
+                "@id": METADATA_FILE,
+                "contentUrl": METADATA_FILE,
+                "encodingFormat": "application/jsonlines",
+                "sha256": table.sha256,
+            },
+            {
+                "@type": "cr:FileSet",
+                "@id": IMAGES,
+                "includes": [f"{IMAGES}/*{suffix}" for suffix in about.suffixes or (".png",)],
+                "encodingFormat": media_types or ["image/png"],
+            },
+        ],
+        "recordSet": [{"@type": "cr:RecordSet", "@id": _RECORDS, "field": list(_fields(about, table))}],
+    }
+    text = json.dumps({name: value for name, value in content.items() if value is not None}, indent=1)
+    write_file(folder / CROISSANT_FILE, f"{text}\n".encode())
+
+
+def _responsible_ai(about: Description) -> dict[str, object]:
+    known: dict[str, object] = {"rai:dataCollection": about.origin}
+    if about.facts is not None:
+        known |= {
+            "rai:dataCollectionRawData": " ".join(about.facts.lineage),
+            "rai:dataBiases": about.facts.biases,
+            "rai:dataLimitations": about.facts.limits,
+            "rai:personalSensitiveInformation": [about.facts.privacy],
+        }
+    return known
+
+
+def _fields(about: Description, table: TableSummary) -> Iterator[dict[str, object]]:
+    def column(name: str) -> dict[str, object]:
+        return {"fileObject": {"@id": METADATA_FILE}, "extract": {"column": name}}
+
+    def of_files(name: str) -> dict[str, object]:
+        return {"fileSet": {"@id": IMAGES}, "extract": {"fileProperty": name}}
+
+    def field(name: str, kind: str, source: Mapping[str, object], **more: object) -> dict[str, object]:
+        return {"@type": "cr:Field", "@id": f"{_RECORDS}/{name}", "dataType": kind, "source": source, **more}
+
+    # The transform turns the path into text, which is what the table has.
+    paths = of_files("fullpath") | {"transform": {"regex": "(.+)"}}
+    labels = {name: _DATA_TYPES[kind] for name, kind in table.types.items() if kind in _DATA_TYPES and kind}
+    yield field(FILE_NAME, "sc:Text", paths, **({"references": column(FILE_NAME)} if labels else {}))
+    yield field("image", "sc:ImageObject", of_files("content"))
+    for number, (name, kind) in enumerate(labels.items(), 1):
+        is_id = name.isascii() and name.isidentifier() and name != "image"
+        meaning = f"{name}: {about.meanings.get(name, 'added by a user.')}"
+        yield field(name if is_id else f"column-{number}", kind, column(name), description=meaning)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sources:
+    """Where a Croissant file takes its data from."""
+
+    patterns: tuple[str, ...]
+    """Paths, URLs and patterns, in which `*` also matches `/`."""
+    has_own_records: bool
+    """Whether records are written into the file itself."""
+
+
+def read_sources(text: str) -> Sources:
+    """Find the sources of a Croissant file, under any names that its context gives them.
+
+    Raises:
+        ValueError: the text is no JSON, or takes its context from elsewhere.
+    """
+    content = json.loads(text)
+    if not isinstance(content, dict) or not isinstance(context := content.pop("@context", {}), dict):
+        raise ValueError("it is no object with its context")  # noqa: TRY004 - the file is at fault, not the caller
+    items = list(_items(content))
+    if any(key in {"@context", "@import"} for key, _ in (*items, *_items(context))):
+        raise ValueError("it has a further context")
+    meanings = {
+        term: str(item.get("@id", term) if isinstance(item, dict) else item) for term, item in context.items()
+    }
+
+    def values(*wanted: str) -> list[Any]:
+        return [value for key, value in items if _expanded(key, meanings).endswith(wanted)]
+
+    paths = (item for _, item in _items(values("contentUrl", "includes")) if isinstance(item, str))
+    return Sources(patterns=tuple(paths), has_own_records=bool(values("/data")))
+
+
+def _expanded(term: str, meanings: Mapping[str, str]) -> str:
+    """Follow a term through a context's definitions and prefixes, to the address that it stands for."""
+    for _ in range(_DEFINITIONS_MAX):
+        prefix, colon, rest = term.partition(":")
+        if meanings.get(term, term) != term:
+            term = meanings[term]
+        elif colon and prefix in meanings and not rest.startswith("//"):
+            term = meanings[prefix] + rest
+        else:
+            return term if colon else meanings.get("@vocab", "") + term
+    raise ValueError("its context defines a term in circles")
+
+
+def _items(content: object) -> Iterator[tuple[str, Any]]:
+    """Yield every value at any depth, with its key. The items of a list have the key ""."""
+    waiting = [content]
+    while waiting:
+        item = waiting.pop()
+        found = (
+            item.items()
+            if isinstance(item, dict)
+            else (("", inner) for inner in item)
+            if isinstance(item, list)
+            else ()
+        )
+        for key, value in found:
+            yield key, value
+            waiting.append(value)

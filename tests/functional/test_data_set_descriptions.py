@@ -1,0 +1,116 @@
+"""The card and the Croissant file of a batch folder, as people and loaders read them."""
+
+import hashlib
+import json
+import os
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.gan.faces.load_generator import ASSETS
+from facechain.media.dataset.card import DataCard, write_card
+from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.node.client import NodeClient
+from support.submitting import images
+
+OTHERS = DataCard(title="Faces", images_hash=b"", model=None, terms=None, is_declared=True, columns={})
+LOAD = """
+import hashlib, json, sys
+import datasets, mlcroissant
+
+def plain(value):
+    if hasattr(value, "tobytes") and hasattr(value, "mode"):
+        return hashlib.sha256(value.tobytes()).hexdigest()
+    return value.decode() if isinstance(value, bytes) else value
+
+found = {}
+for folder in ("batch", "faces"):
+    described = mlcroissant.Dataset(jsonld=f"{folder}/croissant.json")
+    assert not described.metadata.issues.errors
+    rows = described.records("default")
+    found[folder] = [{name.removeprefix("default/"): plain(value) for name, value in row.items()} for row in rows]
+found["late"] = list(datasets.load_dataset("late", split="train")["late"])
+print(json.dumps(found))
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_path):
+    people = (
+        "--generator",
+        "portraits",
+        "--count",
+        "4",
+        "--per-person",
+        "2",
+        "--with",
+        "sex=female",
+        "--variety",
+        "low",
+    )
+    clusters = ("--micro-batch", "4", "--cluster-by", "pixels", "--clusters", "1")
+    assert run(["produce", *people, *clusters, "--out", "batch", "--key", "sam", "--wait", "1"]) == 0
+    with NodeClient() as client:
+        found = client.audit_batch(Path("batch"))
+        assert (found.is_proven, found.not_checked == found.charts, found.card.changed_terms) == (
+            True,
+            True,
+            None,
+        )
+        client.fetch(found.batch.id, Path("faces"))
+    Path("late").mkdir()
+    name = f"images/{next(images(Path('late/images'), 1).iterdir()).name}"
+    late = [None] * 120 + [1.5]
+    write_metadata(
+        Path("late"), ({"file_name": name, "workflow": "x" * 100_000, "late": value} for value in late)
+    )
+    write_card(Path("late"), OTHERS)
+
+    offline = {
+        "HF_HOME": str(tmp_path / "cache"),
+        "HF_HUB_OFFLINE": "1",
+        "USE_TORCH": "0",
+        "HOME": str(tmp_path),
+    }
+    loaded = json.loads(subprocess.check_output([sys.executable, "-c", LOAD], env=os.environ | offline))
+    assert loaded["late"] == late
+    model_card = (ASSETS / "portraits/MODEL_CARD.md").read_text()
+    for folder in map(Path, ("batch", "faces")):
+        rows = list(read_metadata(folder))
+        pixels = [hashlib.sha256(Image.open(folder / row["file_name"]).tobytes()).hexdigest() for row in rows]
+        assert loaded[folder.name] == [
+            row | {"image": digest} for row, digest in zip(rows, pixels, strict=True)
+        ]
+        card, described = (folder / "README.md").read_text(), (folder / "croissant.json").read_text()
+        assert hashlib.sha256((folder / "metadata.jsonl").read_bytes()).hexdigest() in described
+        for fact in (
+            "16,923",
+            "YuNet",
+            "WIDER FACE",
+            "FaceScrub",
+            "EfficientNet-Lite1",
+            "ViT-S/16",
+            "ImageNet-21k",
+        ):
+            assert (fact in card, fact in described, fact in model_card) == (True, True, True), fact
+        for fact in ("**People:** 2", "**Variety:** low", "| `sex` | female: 4 |", "differential privacy"):
+            assert fact in card
+        assert "features:" not in card
+
+
+def test_card_says_which_images_datasets_cannot_load_and_keeps_a_column_text():
+    write_metadata(Path(), [{"file_name": "images/0.avif", "# big": 1}])
+    write_card(Path(), replace(OTHERS, suffixes=(".avif", ".png"), columns={"# big": "theirs."}))
+    card = Path("README.md").read_text()
+    assert "cannot load the images that end in .avif." in card
+    assert "- \\# big: theirs." in card
+    assert "What is behind the faces" not in card
