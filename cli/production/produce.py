@@ -36,7 +36,7 @@ from ..errors import UsageError
 from ..help_pages import USUAL
 from ..output_formatting.submission import receipt_lines
 from .image_source import SourceOptions
-from .producer_node import Schedule, open_delivery, run_rounds, schedule_options
+from .producer_node import Schedule, check_model, open_delivery, run_rounds, schedule_options
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -386,6 +386,8 @@ def produce(
         return
     with _open_producer(making, target.data_dir, key) as producer, bars() as report:
         warnings = _warn(producer)
+        if submit and key and not out.exists():
+            check_model(producer, target, ledger_key_info(target.data_dir, key).public)
         with producer.batch(out, report) as batch:
             if seed_file := _seed_file(producer, batch):
                 say(f"the seed of this private batch is kept in {seed_file}")
@@ -472,7 +474,7 @@ def _warn(producer: "BatchProducer") -> list[str]:
 
 
 def _seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> str | None:
-    if batch.seed is None or producer.description.options.public:
+    if batch.seed is None or producer.description.options.public or not producer.seeds.has(batch.seed):
         return None
     return str(producer.seeds.seed_file(batch.seed))
 

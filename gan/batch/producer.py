@@ -11,6 +11,7 @@ If the process ends anywhere in that statement, the same statement goes on with 
 from __future__ import annotations
 
 import secrets
+import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -114,8 +115,7 @@ class BatchProducer:
             check_new(run.out)
         seed = stopped or (secrets.token_bytes(SEED_BYTES) if is_drawn else self.description.options.seed)
         description = self.description.with_seed(seed)
-        if self.has_seed:
-            self._guard_seed(seed, run.out)
+        needed_people = self._guard_seed(seed, run.out) if self.has_seed else 0
         if stopped is None:
             self._warn_of_repeats(seed)
             run.begin(description, is_seed_drawn=is_drawn)
@@ -127,6 +127,10 @@ class BatchProducer:
             else ProducedBatch(path=run.out, **counts)
         )
         run.drop_candidates()
+        if needed_people and self._use(batch.next_first or 0).next_person < needed_people:
+            shutil.rmtree(run.out)  # it has the seed
+            run.clear()
+            raise self._private_seed_error(seed, needed_people)
         if batch.blank:
             shown = ", ".join(batch.blank[:NAMES_SHOWN]) + (", ..." if batch.blank[NAMES_SHOWN:] else "")
             self.on_message(f"warning: blank images are left out ({len(batch.blank):,}): {shown}")
@@ -136,31 +140,61 @@ class BatchProducer:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)
 
-    def _guard_seed(self, seed: bytes, out: Path) -> None:
-        """Keep the seed of a private batch, and refuse to publish one that was kept."""
+    def _guard_seed(self, seed: bytes, out: Path) -> int:
+        """Keep the seed of a private batch, and refuse to publish one that was kept.
+
+        Return how many people the batch must have to be public, or 0 if that does not matter.
+        """
         options = self.description.options
         if not options.public:
-            self.seeds.keep_private(seed)
+            self._keep_seed(seed)
             if any(use.public for use in self.seeds.uses(seed)):
                 self.on_message(
                     "warning: a public batch was made from this seed. Anyone who has that batch can generate this one"
                 )
         elif options.first:
             self._guard_extension(seed, out)
-        elif self.seeds.private_seed(seed_commitment(seed)) is not None:
+        elif self.seeds.has(seed):
             # A typed seed such as 7 was never a secret, and scripts use it for batches that are unrelated.
             if options.is_seed_random is not False:
-                raise ConfigError(
-                    PRIVATE_SEED,
-                    hint=f"add --private. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
-                )
+                return self._guard_repeat(seed)
             self.on_message(f"warning: {PRIVATE_SEED}")
+        return 0
+
+    def _keep_seed(self, seed: bytes) -> None:
+        try:
+            self.seeds.keep_private(seed)
+        except ConfigError as error:
+            if self.draws_seeds:
+                raise
+            self.on_message(
+                f"warning: {error.message}. Keep your --seed, and do not use it for a public batch"
+            )
+
+    def _guard_repeat(self, seed: bytes) -> int:
+        """Let a public batch use a private seed only if it has all people of the private batches. Return their number."""
+        asked = self._use(self.description.options.count)
+        needed = self.seeds.private_people_end(seed, asked.generator_sha256)
+        # Rejected candidates and duplicates are replaced, so such a batch has more people than its count says.
+        may_grow = self.release_filter is not None or self.description.options.portraits is None
+        if needed is None or (asked.next_person < needed and not may_grow):
+            raise self._private_seed_error(seed, needed)
+        self.on_message(f"warning: {PRIVATE_SEED}. That is allowed for a batch that has all their people")
+        return needed
+
+    def _private_seed_error(self, seed: bytes, needed_people: int | None) -> ConfigError:
+        count = needed_people and needed_people * self.description.options.per_person
+        publish_all = f", or publish all its people with --count {count}" if count else ""
+        return ConfigError(
+            PRIVATE_SEED,
+            hint=f"add --private{publish_all}. To publish the seed on purpose, first remove {self.seeds.seed_file(seed)}",
+        )
 
     def _guard_extension(self, seed: bytes, out: Path) -> None:
         """Refuse to add public people to a private batch. Release 0.5.0 and `submit --private` keep no seed file."""
         commitment = seed_commitment(seed)
         if (
-            self.seeds.private_seed(commitment) is not None
+            self.seeds.has(seed)
             or self.was_submitted_privately(commitment)
             or has_private_batch(out.parent, commitment)
         ):
@@ -179,12 +213,18 @@ class BatchProducer:
             or not isinstance(folder, ImageFolder)
         ):
             return None
-        path = keep_names(self.names_folder, folder, indices, batch_name=out.name)
         columns = ", ".join(map(repr, folder.labels.revealing_columns(folder.names)))
         labels = columns and f", and the labels {columns}"
-        self.on_message(
-            f"a private batch omits the names of files and people{labels}. They are kept in {path}"
-        )
+        omitted = f"a private batch omits the names of files and people{labels}"
+        try:
+            path = keep_names(self.names_folder, folder, indices, batch_name=out.name)
+        except OSError as error:
+            self.on_message(
+                f"warning: {omitted}. They cannot be kept in {self.names_folder} ({error.strerror}), so keep "
+                f"{folder.path}, which has them"
+            )
+            return None
+        self.on_message(f"{omitted}. They are kept in {path}")
         return str(path)
 
     def _warn_of_repeats(self, seed: bytes) -> None:

@@ -9,11 +9,13 @@ Files are named by the seed's commitment, which the batch's generation stage and
 
 from __future__ import annotations
 
+import errno
 import json
 import secrets
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Final
 
 from ...consensus.statement import seed_commitment
 from ...media.files.atomic_write import Durability, sync_folder, write_file
@@ -21,6 +23,10 @@ from ..errors import ConfigError, ProducerError
 from ..json_files import read_document
 from ..provenance_records import StageRecord
 from .folder import BATCH_FILE
+
+_UNWRITABLE: Final = frozenset(
+    {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,10 +55,12 @@ class SeedStore:
             write_file(
                 self.seed_file(seed), f"{seed.hex()}\n".encode(), mode=0o600, durability=Durability.NAME
             )
-        except (PermissionError, NotADirectoryError, FileExistsError) as error:
+        except OSError as error:
+            if error.errno not in _UNWRITABLE:  # a producer that keeps running waits for a full disk
+                raise
             raise ConfigError(
                 f"cannot keep the seed of this private batch in {self.folder}: {error.strerror}",
-                hint="choose another --data-dir",
+                hint="choose another --data-dir, or give a random --seed that you keep yourself",
             ) from error
         sync_folder(self.folder.parent)
 
@@ -62,6 +70,10 @@ class SeedStore:
             seed = bytes.fromhex((self.folder / f"{commitment.hex()}.seed").read_text(encoding="ascii"))
             return seed if seed_commitment(seed) == commitment else None
         return None
+
+    def has(self, seed: bytes) -> bool:
+        """Return whether this seed is kept here as that of a private batch."""
+        return self.private_seed(seed_commitment(seed)) is not None
 
     def note_use(self, seed: bytes, use: SeedUse) -> None:
         """Note a batch of this seed, if the folder can be written. The notes serve only for warnings."""
@@ -78,6 +90,16 @@ class SeedStore:
                 with suppress(TypeError, ValueError):
                     found.append(SeedUse(**json.loads(line)))
         return found
+
+    def private_people_end(self, seed: bytes, generator_sha256: str) -> int | None:
+        """Return the number of the first person after all those of a seed's private batches.
+
+        Return None if no such batch is noted, or if another generator made one.
+        """
+        uses = [use for use in self.uses(seed) if not use.public]
+        if {use.generator_sha256 for use in uses} != {generator_sha256}:
+            return None
+        return max(use.next_person for use in uses)
 
     def label_secret(self) -> bytes:
         """Return the author's secret for salting labels. A folder has its own salt, so losing this breaks no audit."""

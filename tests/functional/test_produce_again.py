@@ -67,3 +67,13 @@ def test_a_waiting_round_becomes_private_unless_it_is_signed(is_signed, capsys, 
     assert run([*rounds, "--private"]) == 0
     assert [group.draft().public for group in outbox.groups()] == [is_signed]
     assert ("stays public" in capsys.readouterr().err) == is_signed
+
+
+def test_nothing_is_generated_for_a_withdrawn_model(capsys):
+    command = ("produce", *FACES, "--cluster-by", "pixels", "--model", "m", "--key", "sam", "--out")
+    model = output(capsys, *command, "first")["receipt"]["stages"][0]["id"]
+    output(capsys, "retract", model, "--reason", "a leak", "--key", "sam")
+    assert (run([*command, "second"]), list(Path().glob("*second*"))) == (5, [])
+    assert f"outbox forget {model}" in capsys.readouterr().err
+    assert run(["outbox", "forget", model]) == 0
+    assert output(capsys, *command, "second")["receipt"]["stages"][0]["id"] != model

@@ -196,6 +196,6 @@ def test_first_adds_the_people_that_a_larger_batch_has(capsys):
 def test_a_private_seed_is_refused_for_a_public_batch(capsys):
     seed = ("--seed", output(capsys, *COMMAND, "--private")["seed"], "--out", "more")
     for first in ("0", "24"):
-        assert "a private batch has this seed" in refusal(capsys, *seed, "--first", first)
+        assert "a private batch has this seed" in refusal(capsys, *seed, "--first", first, "--count", "21")
     assert not list(Path().glob("*more*"))
     output(capsys, *COMMAND, *seed, "--first", "24", "--private")
