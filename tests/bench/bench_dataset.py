@@ -2,7 +2,8 @@
 
 Each size prints one JSON line. `fetch_ratio` is the time of `facechain fetch` over that of a plain aiohttp client that
 downloads, decodes and hashes the files from a static server. `audit_speed` is the speed of `audit --regenerate` over
-that of the bare generator. Their `_cpu` forms compare processor time, with the servers' for a download. Every program
+that of the bare generator, and `parquet_speed` the same for the data set as one Parquet file. `restore_speed` is that of
+`fetch --from` over the bare generator's. Their `_cpu` forms compare processor time, with the servers' for a download. Every program
 is timed with its start. `growth` is a command's time over its time for the first size.
 
 Run: PYTHONPATH=tests python tests/bench/bench_dataset.py [IMAGES ...] [--batches FOLDER] [--rounds N] [--no-audit]
@@ -16,14 +17,19 @@ import subprocess
 import sys
 import tempfile
 import time
+from itertools import islice
 from pathlib import Path
 
+import pyarrow as pa
+from pyarrow import parquet
 from rounds import medians
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.media.dataset.table import read_metadata
 from support.trial import trial_network
 
 FLOORS = (sys.executable, str(Path(__file__).with_name("dataset_floors.py")))
+GENERATING = ("audit", "parquet", "restore")
 
 
 def processor_seconds(pid):
@@ -70,18 +76,39 @@ def measure_fetch(batch, group, out, options, node):
     }
 
 
-def measure_audit(folder, images, options):
+def write_parquet(folder, path):
+    """Write a fetched folder as `datasets` does: 100 images in a row group, each with its labels."""
+    rows = read_metadata(folder)
+    writer = None
+    while group := list(islice(rows, 100)):
+        for row in group:
+            name = row.pop("file_name")
+            row["image"] = {"bytes": (folder / name).read_bytes(), "path": Path(name).name}
+        table = pa.Table.from_pylist(group)
+        writer = writer or parquet.ParquetWriter(path, table.schema)
+        writer.write_table(table)
+    writer.close()
+
+
+def measure_generating(folder, images, options):
+    """Time the commands that generate every image again, each against the bare generator."""
     bare, _ = timed([*FLOORS, "generate", str(images)])
-    lines = str(folder.with_name("audit.csv"))
-    audit, printed = timed(facechain_command("audit", str(folder), "--regenerate", "--out", lines, *options))
-    (answer,) = json.loads(printed)["batches"]
-    assert (answer["proven"], answer["reproduced"]) == (True, images), answer
-    return {
-        "audit_speed": round(bare["seconds"] / audit["seconds"], 2),
-        "audit_speed_cpu": round(bare["cpu_seconds"] / audit["cpu_seconds"], 2),
-        "audit": audit,
-        "bare_generator": bare,
-    }
+    table, found = folder.with_name("faces.parquet"), {"bare_generator": bare}
+    write_parquet(folder, table)
+    for name, subject, key in (("audit", folder, "batches"), ("parquet", table, "data_sets")):
+        lines = str(folder.with_name(f"{name}.csv"))
+        found[name], printed = timed(
+            facechain_command("audit", str(subject), "--regenerate", "--out", lines, *options)
+        )
+        (answer,) = json.loads(printed)[key]
+        assert (answer["proven"], answer["reproduced"]) == (True, images), answer
+    restore = ("fetch", "--from", str(folder / "batch.fcproof"), "--out", str(folder.with_name("restored")))
+    found["restore"], printed = timed(facechain_command(*restore, *options))
+    assert json.loads(printed)["generated"] == images, printed
+    for name in GENERATING:
+        found[f"{name}_speed"] = round(bare["seconds"] / found[name]["seconds"], 2)
+        found[f"{name}_speed_cpu"] = round(bare["cpu_seconds"] / found[name]["cpu_seconds"], 2)
+    return found
 
 
 def measure(images, place, given):
@@ -105,7 +132,7 @@ def measure(images, place, given):
         found |= medians(
             [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
         )
-        return found | ({} if given.no_audit else measure_audit(place / "faces", images, options))
+        return found | ({} if given.no_audit else measure_generating(place / "faces", images, options))
 
 
 def main():
@@ -123,7 +150,7 @@ def main():
         with tempfile.TemporaryDirectory(prefix="facechain-dataset-") as place:
             found = measure(images, Path(place), given)
         first = first or found
-        for name in found.keys() & {"fetch", "audit"}:
+        for name in found.keys() & {"fetch", *GENERATING}:
             found[name]["growth"] = round(found[name]["seconds"] / first[name]["seconds"], 1)
         print(json.dumps(found), flush=True)
 
