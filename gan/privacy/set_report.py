@@ -17,7 +17,7 @@ from PIL import Image, ImageOps
 
 from ...consensus.audit.privacy_claims import UNNAMED
 from ...media.anonymization.crop_geometry_and_attributes import SIDE
-from ...media.dataset.layout import IMAGES
+from ...media.dataset.layout import IMAGES, METADATA_FILE, batch_at
 from ..batch.build_release_filter import CALIBRATION_SHARE
 from ..batch.image_folder import ImageFolder, open_image_folder
 from ..batch.recognizer_filter import Comparison, RecognizerFilter, no_face_warning
@@ -116,24 +116,24 @@ def open_set(path: Path, data: Path, sheet: Path, *, folders_are_people: bool | 
     """List the images and labels of the set at `path`, and check the other two paths before any long work.
 
     Raises:
-        ConfigError: the sheet would lie among the images, or the real data would lie in the set.
+        ConfigError: the sheet would lie among the images, or one of the two sets lies in the other.
         DatasetError: the set has no images.
     """
     folder = open_image_folder(path, folders_are_people=folders_are_people)
-    images = folder.path.resolve()
-    whole = images.parent if images.name == IMAGES else images
-    for place, why in (
-        (whole, "may be passed on with it"),
-        (data.resolve(), "would become part of that data set"),
-    ):
+    images, real = folder.path.resolve(), data.resolve()
+    is_subfolder = images.name == IMAGES and (images.parent / METADATA_FILE).is_file()
+    whole = images.parent if is_subfolder or batch_at(images.parent) else images
+    for place, harm in ((whole, "may be passed on with it"), (real, "would become part of that data set")):
         if sheet.resolve().is_relative_to(place):
             raise ConfigError(
-                f"the sheet {sheet} shows real people, and in {place} it {why}", hint="name another --sheet"
+                f"the sheet {sheet} shows real people, and in {place} it {harm}", hint="name another --sheet"
             )
-    if data.resolve() != images and data.resolve().is_relative_to(images):
+    if real in images.parents or images in real.parents:
         raise ConfigError(
-            f"the real faces {data} lie inside the set {path}", hint="name the set's own folder"
+            f"one of {path} and {data} lies inside the other, so images would match themselves",
+            hint="name separate folders",
         )
+    sheet.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder
 
 

@@ -83,7 +83,7 @@ class Window:
 
 
 WHOLE_CROP: Final = Window()
-PORTRAIT_WINDOW: Final = Window(left=9, top=24, right=9, bottom=0)
+PORTRAIT_WINDOW: Final = Window(left=7, top=23, right=7, bottom=0)
 """The window of a portrait generator's images, which are framed like FairFace's."""
 
 

@@ -13,7 +13,7 @@ from facechain.cli.main import run
 from facechain.gan.batch.build_release_filter import ReferenceFaces
 from facechain.gan.batch.image_folder import open_image_folder
 from facechain.gan.batch.source import BatchSource
-from facechain.gan.errors import FilterError
+from facechain.gan.errors import ConfigError, FilterError
 from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
 from facechain.media.anonymization.detection import yunet
 from support.photographs import DETECTOR
@@ -146,6 +146,14 @@ def test_a_network_that_cannot_tell_the_people_apart_is_refused(home, tmp_path, 
         comparison(data, write_recognizer(tmp_path / "blind.onnx", **network))
 
 
+def test_the_sheet_may_lie_beside_a_folder_images_but_not_in_its_data_set(tmp_path):
+    images = write_images(tmp_path / "images", {"0.png": faceless(0)})
+    assert open_set(images, Path("/real"), tmp_path / "sheet.png").names == ("0.png",)
+    (tmp_path / "metadata.jsonl").write_text('{"file_name": "images/0.png"}\n')
+    with pytest.raises(ConfigError, match="may be passed on with it"):
+        open_set(images, Path("/real"), tmp_path / "sheet.png")
+
+
 def test_real_images_without_faces_are_refused(home, tmp_path):
     walls = write_images(tmp_path / "walls", {f"{seed}.png": faceless(seed) for seed in range(220)})
     with pytest.raises(FilterError, match="a face is found in only 0 of 48 images"):
@@ -174,6 +182,7 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
         ("privacy-report set --data real --recognizer r.onnx --sheet set/s.png", "may be passed on with it"),
         ("privacy-report set --data real --recognizer r.onnx --sheet real/s.png", "part of that data set"),
         ("privacy-report set --data real --recognizer real/labels.csv", "is not a face recogniser"),
+        ("privacy-report real/p1 --data real --recognizer r.onnx", "lies inside the other"),
         ("produce --images set --out b --recognizer r.onnx", "has no faces to compare with"),
         ("produce --images set --out b --recognizer r.onnx --reference real --filter face", "give only one"),
     ],
