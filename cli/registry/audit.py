@@ -58,7 +58,6 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
     epilog=examples(
         "facechain audit 3f7a…c2",
         "facechain audit batch/ --regenerate --proof batch.fcproof --trust-network genesis.json",
-        "facechain audit train.parquet --regenerate",
         "facechain audit faces/ more.zip --out answers.csv",
     ),
 )

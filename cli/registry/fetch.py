@@ -66,11 +66,11 @@ def fetch(
     count: int | None = None,
     proof: Path | None = None,
 ) -> int:
-    """Download a published batch as a data set, with its labels, its card and its proof file.
+    """Download a published batch as a data set, with its labels and card.
 
     BATCH_ID is the id of a batch, of a group of parts, or of one part. Each file is checked against the chain.
     Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
-    To continue after a stop, or to update the folder, run the command again.
+    The folder also gets the batch's proof file. To continue after a stop, or to update the folder, run the command again.
 
     The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.

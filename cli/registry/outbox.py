@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.hexadecimal import read_hash
+from ...node.client.base.hash_parsing import parse_hash
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import columns, emit, facts, plain, say
 from ..errors import NotFoundError
@@ -62,36 +62,25 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("batch", metavar="ID")
 @data_dir_option
 def drop(*, batch: str, data_dir: DataDir) -> None:
-    """Remove a batch from the outbox, so that `submit --resume` no longer sends it.
+    """Remove a batch or a withdrawn stage from the outbox.
 
-    If a node already has the batch, it still goes onto the chain. Use `facechain retract` to withdraw it.
-    """
-    group = _find(data_dir, batch)
-    state = _summary(group)["state"]
-    group.drop()
-    say(f"dropped {group.path.name}, which was {state}")
+    After that, `submit --resume` no longer sends the batch. If a node already has it, it still goes onto the chain.
+    Use `facechain retract` to withdraw it.
 
-
-@outbox.command(epilog=examples("facechain outbox forget 9d3e…01"))
-@click.argument("stages", metavar="STAGE...", nargs=-1, required=True)
-@data_dir_option
-def forget(*, stages: tuple[str, ...], data_dir: DataDir) -> None:
-    """Forget a withdrawn model or data set, so that the next batch registers it anew.
-
-    Batches reuse the stages that you signed before, and are refused if one of these was withdrawn. The refusal
-    names the STAGE. Forget it only if the reason for the withdrawal does not apply to new images. Earlier images
-    stay withdrawn.
+    Batches reuse the stages that you signed before, and are refused if their model or its data was withdrawn. Drop the
+    stage that the refusal names only if the reason does not apply to new images. The next batch then registers it
+    anew, and earlier images stay withdrawn.
     """
     from ...node.client.marking.manage_queued_images import forget_stage
     from ...node.client.submitting.outbox import Outbox
 
-    for stage in [read_hash("STAGE", text) for text in stages]:
-        if not forget_stage(Outbox.of(data_dir), stage):
-            raise NotFoundError(
-                f"the outbox in {data_dir.root} has no stage {stage.hex()}",
-                advice="use the data directory of the command or service that was refused",
-            )
-        say(f"forgot stage {stage.hex()}; the next batch that needs it registers it anew")
+    if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
+        say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
+        return
+    group = _find(data_dir, batch)
+    state = _summary(group)["state"]
+    group.drop()
+    say(f"dropped {group.path.name}, which was {state}")
 
 
 def _summary(group: OutboxBatch) -> dict[str, Any]:

@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify faces/ --regenerate --network genesis.json",
-        "facechain verify joined.parquet a.fcproof b.fcproof --regenerate --network genesis.json",
         "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),

@@ -8,6 +8,7 @@ Source: ``docs/formats.md``, section "Batch folder".
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
@@ -47,6 +48,7 @@ CHARTS: Final = frozenset(
 )
 """The charts that `produce` draws, by their paths in the folder."""
 
+_OWN_FORMAT: Final = b'"facechain-'
 _DESCRIPTION_BYTES_MAX: Final = 2**24
 
 
@@ -98,16 +100,30 @@ def outermost(batches: Collection[BatchLocation]) -> tuple[BatchLocation, ...]:
 
 
 def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], bytes]) -> BatchLocation | None:
-    """Other programs' files of the same names do not count. A damaged description does, beside facechain's files."""
+    """Other programs' files of the same names do not count.
 
-    def is_ours(name: str) -> bool:
+    A damaged description does, or `submit` would publish the images of a private batch as plain files.
+    """
+
+    def content(name: str) -> bytes:
         try:
-            # Without its zeros, text in UTF-16 is found too.
-            return has(prefix + name) and b'"facechain-' in read(prefix + name).replace(b"\0", b"")
+            # Without its zeros, text in UTF-16 is recognised too.
+            return read(prefix + name).replace(b"\0", b"") if has(prefix + name) else b""
         except (OSError, FileRejected):
-            return False
+            return b""
 
-    is_registered = is_ours(REGISTRATION_FILE)
-    if has(prefix + BATCH_FILE) and (is_registered or has(prefix + RECORDS_FILE) or is_ours(BATCH_FILE)):
+    is_registered = _OWN_FORMAT in content(REGISTRATION_FILE)
+    if has(prefix + BATCH_FILE) and (
+        is_registered or has(prefix + RECORDS_FILE) or not _is_other(content(BATCH_FILE))
+    ):
         return BatchLocation(prefix=prefix, is_produced=True)
     return BatchLocation(prefix=prefix, is_produced=False) if is_registered else None
+
+
+def _is_other(description: bytes) -> bool:
+    """Return whether a file is intact JSON that another program wrote."""
+    try:
+        json.loads(description.decode("ascii", "ignore"))
+    except (ValueError, RecursionError):
+        return False
+    return _OWN_FORMAT not in description

@@ -74,6 +74,6 @@ def test_nothing_is_generated_for_a_withdrawn_model(capsys):
     model = output(capsys, *command, "first")["receipt"]["stages"][0]["id"]
     output(capsys, "retract", model, "--reason", "a leak", "--key", "sam")
     assert (run([*command, "second"]), list(Path().glob("*second*"))) == (5, [])
-    assert f"outbox forget {model}" in capsys.readouterr().err
-    assert run(["outbox", "forget", model]) == 0
+    assert f"outbox drop {model}" in capsys.readouterr().err
+    assert run(["outbox", "drop", model]) == 0
     assert output(capsys, *command, "second")["receipt"]["stages"][0]["id"] != model

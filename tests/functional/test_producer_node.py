@@ -253,7 +253,7 @@ def withdraw_model(node, receipt):
 def test_producer_makes_nothing_while_its_model_is_withdrawn(produce, clock, keeper):
     (first,), _ = produce("--batches", "1", "--model", "m")
     stage, seen = withdraw_model(keeper, first["receipt"]), []
-    clock.actions = [lambda: seen.extend(folders()), lambda: run(["outbox", "forget", stage])]
+    clock.actions = [lambda: seen.extend(folders()), lambda: run(["outbox", "drop", stage])]
     (second,), log = produce("--batches", "2", "--model", "m")
     assert (seen, log.count(f"(stage {stage}) was withdrawn by")) == (["batch-000001"], 1)
     assert withdraw_model(keeper, second["receipt"]) != stage

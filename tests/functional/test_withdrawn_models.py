@@ -67,13 +67,13 @@ def test_batch_is_refused_until_the_stage_is_forgotten(node, tmp_path, capsys, l
     code, error = failure(capsys, *submit(new))
     assert (code, signed(node), len(output(capsys, "outbox", "list"))) == (REFUSED, before, 1)
     assert f"{what} (stage {stage}) was withdrawn by its author: a leak" in error
-    assert f"`facechain outbox forget {stage}`" in error
-    assert run_quietly(capsys, "outbox", "forget", stage) == 0
+    assert f"`facechain outbox drop {stage}`" in error
+    assert run_quietly(capsys, "outbox", "drop", stage) == 0
     # The earlier batch keeps its receipt, and asking for it does not bring the forgotten stage back.
     assert (stages(output(capsys, *submit(old))), signed(node)) == (stages(first), before)
     second = output(capsys, *submit(new))
     assert (result(node, first), result(node, second)) == ("withdrawn", "verified")
-    assert "has no stage" in failure(capsys, "outbox", "forget", "ab" * 32)[1]
+    assert "matches 0 batches" in failure(capsys, "outbox", "drop", "ab" * 32)[1]
 
 
 def run_quietly(capsys, *arguments):
@@ -106,7 +106,7 @@ def test_queued_batch_waits_in_the_outbox(node, tmp_path, capsys, silent, way_on
     if way_on == "reinstate":
         reinstate(node, stage)
     else:
-        run_quietly(capsys, "outbox", "forget", stage)
+        run_quietly(capsys, "outbox", "drop", stage)
     assert result(node, output(capsys, "submit", "--resume")["receipts"][-1]) == "verified"
 
 
@@ -124,7 +124,7 @@ def test_batch_that_was_signed_before_the_withdrawal_is_not_sent(node, tmp_path,
     (model,) = ask(node, lambda api: api.get("/v1/stages"))["stages"]
     withdraw(node, model["id"])
     assert failure(capsys, "submit", "--resume")[0] == REFUSED
-    run_quietly(capsys, "outbox", "forget", model["id"])
+    run_quietly(capsys, "outbox", "drop", model["id"])
     assert result(node, output(capsys, "submit", "--resume")["receipts"][0]) == "verified"
 
 
@@ -145,13 +145,13 @@ async def test_marking_client_reports_the_model_and_registers_the_others(
         withdraw(node, model["id"])
         waiting, other = await mark("m"), await mark("other")
         assert waiting.notes or not sign_in_advance
-        with pytest.raises(RefusedError, match=f"outbox forget {model['id']}"):
+        with pytest.raises(RefusedError, match=f"outbox drop {model['id']}"):
             await client.flush()
         assert [(await client.receipt(image)).batch is None for image in (waiting, other)] == [True, False]
         assert "was withdrawn by administrator" in (await mark("m")).notes[-1]
         assert (await mark("other")).notes == ()
     assert any(item.levelno == logging.ERROR and model["id"] in item.message for item in caplog.records)
-    assert run_quietly(capsys, "outbox", "forget", model["id"]) == 0
+    assert run_quietly(capsys, "outbox", "drop", model["id"]) == 0
     async with AsyncMarkingClient(key=SUBMITTER, **options) as client:
         await client.flush()
         assert result(node, {"batches": [(await client.receipt(waiting)).batch.hex()]}) == "verified"

@@ -135,7 +135,8 @@ def _advice(withdrawn: Sequence[bytes], *, are_own: bool) -> str:
             "make the batch again with another --model-statement or without one, or have the administrators "
             f"run `facechain reinstate {listed}`"
         )
+    drops = " and ".join(f"`facechain outbox drop {stage.hex()}`" for stage in withdrawn)
     return (
         "use another model, or have the administrators reinstate the stage. If the model may still be used, "
-        f"run `facechain outbox forget {listed}`, so that it is registered anew"
+        f"run {drops}, so that it is registered anew"
     )
