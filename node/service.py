@@ -45,6 +45,7 @@ from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
 from .mining.catch_up import CatchUp, PeerProgress
 from .mining.controller import MinerController, MiningSituation, mining_situation
+from .mining.pacing import CONFIRMING_BLOCKS
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
 from .peers.networking_service import Peering
@@ -141,6 +142,8 @@ class Node:
         self._catch_up = CatchUp(
             config.layout.store / CATCH_UP_NAME, self._peer_progress, has_blocks=chain.tree.tip.height > 0
         )
+        self._registered_height = 0
+        """The height of the last block with a registration that was connected since the start."""
         self._is_sole_producer = False
         """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
         self._first_producers = frozenset(
@@ -325,6 +328,8 @@ class Node:
         )
         for block in blocks_in_memory(update.connected):
             for statement in block.body.statements:
+                if statement.header.batch is not None:
+                    self._registered_height = block.header.height
                 self.events.publish(
                     ReceiptChanged(id=statement.id, receipt="sealed", height=block.header.height)
                 )
@@ -421,6 +426,8 @@ class Node:
                     hashes_per_second=0.0 if self.workers is None else self.workers.hashes_per_second,
                     takes_several=True,
                     pacing=self.config.mining_pacing,
+                    is_confirming=self._registered_height
+                    > max(self.chain.checkpoint_height, self.chain.tree.tip.height - CONFIRMING_BLOCKS),
                 )
 
         return await self.runner.call(read_situation)

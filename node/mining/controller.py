@@ -91,13 +91,14 @@ def mining_situation(
     hashes_per_second: float = 0.0,
     takes_several: bool = False,
     pacing: bool = True,
+    is_confirming: bool = False,
 ) -> MiningSituation:
     """Collect the facts that decide whether and when the key `producer` should mine the next block.
 
     `view` reads the ledger's state at the tip. `first_producers` are the keys that were allowed to mine when
     the network was created. `hashes_per_second` is this node's hash rate, or 0 if it is unknown.
     `takes_several` says whether the node can accept several mined blocks in one call. `pacing` is the
-    setting `mining_pacing`.
+    setting `mining_pacing`, and `is_confirming` is passed to `pace_after`.
     """
     context = tree.context(tree.tip)
     version = view.schedule().version_at(context.height)
@@ -120,7 +121,9 @@ def mining_situation(
         may_seal=view.role(SEALING_ROLE, producer).holds_at(context.height) and earliest is not None,
         share_until_ms=earliest or 0,
         turn_ms=turn,
-        pace=pace_after(tree.tip, params, search_ms=search_ms) if is_paced else UNPACED,
+        pace=pace_after(tree.tip, params, search_ms=search_ms, is_confirming=is_confirming)
+        if is_paced
+        else UNPACED,
         is_alone=takes_several and not is_paced and mines_alone(tree.tip, producer, first_producers),
         has_statements=has_statements,
         is_clock_wrong=is_clock_wrong,

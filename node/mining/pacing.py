@@ -6,7 +6,8 @@ the blocks, so a paced miner waits instead of hashing.
 
 The pace is a token bucket that is computed from the blocks' times. All producers therefore share one
 allowance, and a restart does not refill it. Blocks with statements may run ahead of the schedule by that
-allowance, and empty blocks wait until it is paid back. This is a convention, not a consensus rule.
+allowance, and empty blocks wait until it is paid back. The few empty blocks for which witnesses wait after a
+registration may use a small part of it. This is a convention, not a consensus rule.
 """
 
 from __future__ import annotations
@@ -25,6 +26,10 @@ WINDOW_BLOCKS: Final = 1_440
 """A chain that is behind its schedule, as after an outage, gains at most one allowance in this many blocks."""
 SLOWEST_INTERVALS: Final = 1.75
 """Intervals between the blocks of a chain that is far ahead. The rest of two intervals is for the producers' turns."""
+CONFIRMING_BLOCKS: Final = 6
+"""How many blocks witnesses want, by default, above a registration before they vote for it."""
+CONFIRMING_INTERVALS: Final = 8
+"""How far ahead of the schedule those blocks may be, even if they are empty."""
 TEST_SPACING_MS: Final = 10_000
 TEST_WORK: Final = 4_096
 """A test network has at most `TEST_SPACING_MS` between blocks, and its easiest block takes at most so many hashes."""
@@ -47,8 +52,11 @@ def needs_pacing(params: Params) -> bool:
     return params.retarget is not Retarget.FIXED and not is_test
 
 
-def pace_after(tip: HeaderNode, params: Params, *, search_ms: float) -> Pace:
-    """Return when to start on the block after `tip`. `search_ms` is the expected search time, or 0 if unknown."""
+def pace_after(tip: HeaderNode, params: Params, *, search_ms: float, is_confirming: bool = False) -> Pace:
+    """Return when to start on the block after `tip`. `search_ms` is the expected search time, or 0 if unknown.
+
+    `is_confirming` says that the block is one of the `CONFIRMING_BLOCKS` of a registration that is not final.
+    """
     if tip.anchor_time_ms is None:
         return UNPACED
     spacing = params.spacing_ms
@@ -61,6 +69,7 @@ def pace_after(tip: HeaderNode, params: Params, *, search_ms: float) -> Pace:
     # With a short half-life, a burst may at most double the difficulty.
     allowance_ms = min(BURST_BLOCKS * spacing, max(params.half_life_ms, spacing))
     # Empty blocks may be one interval early, so that they make up for the time of turns and searches.
+    early_ms = min(CONFIRMING_INTERVALS * spacing, allowance_ms) if is_confirming else spacing
     return Pace(
-        statements_ms=min(due_ms - allowance_ms, latest_ms), empty_ms=min(due_ms - spacing, latest_ms)
+        statements_ms=min(due_ms - allowance_ms, latest_ms), empty_ms=min(due_ms - early_ms, latest_ms)
     )

@@ -38,8 +38,6 @@ DIAL_SECONDS: Final = 10.0
 SEARCH_SECONDS: Final = 1.5
 """Mean time that one core needs for a block of the standard preset."""
 IDLE_SECONDS_MAX: Final = {MARGIN_BLOCKS: 480, 1: 120}
-UNLUCKY_SECONDS: Final = 15
-"""Allowed on top of those, because the time of a search has no upper limit."""
 LOADED_SECONDS_MAX: Final = 900
 RECOVERY_SECONDS_MAX: Final = (BLOCKS_BETWEEN + 2 * MARGIN_BLOCKS) * 105
 """After the storm, or with a needed witness of release 0.6.0, the next 64th block makes everything final."""
@@ -260,7 +258,7 @@ class WitnessedWorld(World):
             self._pass(60)
         for _ in range(self.plan.idle_registrations if self._is_fast else 1):
             self._pass(self.events.random.uniform(120, 180))
-            limit = self._limit(IDLE_SECONDS_MAX[self.plan.depth] + UNLUCKY_SECONDS)
+            limit = self._limit(IDLE_SECONDS_MAX[self.plan.depth])
             self._note(f"idle_depth_{self.plan.depth}", self._wait_until_final(self._register(), limit))
         before = self.nodes[0].chain.tree.tip.height
         self._pass(600)

@@ -110,3 +110,16 @@ def test_only_test_networks_and_a_fixed_difficulty_are_unpaced():
     assert [name for name, params in PRESETS.items() if needs_pacing(params)] == ["standard"]
     assert needs_pacing(Params())
     assert needs_pacing(replace(STANDARD, spacing_ms=1_000))
+
+
+@pytest.mark.parametrize("burst, is_prompt", [(3, True), (BURST_BLOCKS, False)])
+def test_blocks_that_confirm_a_registration_use_little_of_the_allowance(burst, is_prompt):
+    chain = Chain()
+    chain.mine(20, PLAIN, busy=False)
+    chain.mine(burst, COMPILED, busy=True)
+    usual, confirming = (
+        pace_after(chain.tip, STANDARD, search_ms=0, is_confirming=flag) for flag in (False, True)
+    )
+    assert usual.empty_ms > chain.now_ms + INTERVAL_MS
+    assert (confirming.empty_ms <= chain.now_ms + STANDARD.heartbeat_ms) is is_prompt
+    assert confirming.statements_ms == usual.statements_ms
