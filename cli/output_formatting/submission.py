@@ -28,6 +28,8 @@ def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
     rows.append(("images held by the node", f"{receipt.objects['sent']}{f' ({skipped})' if skipped else ''}"))
     if "references" in receipt.objects:
         rows.append(("references held by the node", receipt.objects["references"]))
+    if "labels" in receipt.objects:
+        rows.append(("labels held by the node", "yes" if receipt.objects["labels"] == "held" else "no"))
     if receipt.missing:
         rows.append(("missing", ", ".join(receipt.missing)))
     table = [

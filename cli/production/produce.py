@@ -26,7 +26,7 @@ from ..common.options import (
     passphrase_file_option,
     path_option,
 )
-from ..common.output import emit, facts, say
+from ..common.output import emit, facts, plain, say
 from ..common.progress import bars
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.stop_signals import until_stopped
@@ -112,6 +112,7 @@ class _BatchOptions:
     clustering: "ClusteringOptions"
     private: bool
     encrypt: bool
+    publish_labels: bool
     model_statement: str | None
 
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
@@ -134,6 +135,7 @@ class _BatchOptions:
             clustering=self.clustering,
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
+            publish_labels=self.publish_labels,
         )
 
 
@@ -199,7 +201,7 @@ class _ProducerOptions:
             "--sign-command",
             "--time-stamp",
         ],
-        "Privacy": ["--private", "--encrypt"],
+        "Privacy": ["--private", "--encrypt", "--publish-labels"],
         "Ray": ["--engine", "--workers", "--ray-address"],
         "Node and storage": ["--api", "--timeout", "--passphrase-file", "--store"],
     },
@@ -322,6 +324,12 @@ class _ProducerOptions:
     "--encrypt",
     is_flag=True,
     help="As --private, and upload the images encrypted, for viewers that you choose.",
+)
+@click.option(
+    "--publish-labels",
+    is_flag=True,
+    help="Let your node hand out the labels of --images and --expression, including the people's names, but not the "
+    "column 'source'. Not for a private batch.",
 )
 @click.option(
     "--model-statement",
@@ -525,6 +533,8 @@ def _report(
     has_watermarks = producer.watermarks is not None
     if has_watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
+    if producer.description.options.publish_labels and not batch.published_labels:
+        say("--publish-labels had no effect: the batch has no labels but 'source' and those on the chain")
     result: dict[str, object] = {
         "batch": str(batch.path),
         "images": batch.count,
@@ -540,6 +550,8 @@ def _report(
     }
     labels = {"batch": "folder", "filter": "release filter"}
     shown = result | {"withheld": batch.withheld or None}
+    shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
+    result["published_labels"] = batch.published_labels
     if batch.next_first is not None:
         shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"
     lines = facts(

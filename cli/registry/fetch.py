@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     "--count",
     type=click.IntRange(min=1),
     metavar="N",
-    help="Take only the first N images, and the remaining ones of the last person.",
+    help="Take only the first N images, and the remaining ones of their people.",
 )
 @file_option(
     "--from",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -9,8 +10,12 @@ from pathlib import Path
 from ...consensus.base.hashing import sha256, tagged_hash
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, write_card
 from ...media.dataset.label_digest import HASHES_FILE, LabelHashes
+from ...media.dataset.layout import PUBLISHED_LABELS_FILE
 from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
+from ...media.dataset.published_labels import PublishedLabels, RecordedFile
 from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, METADATA_FILE, write_metadata
+from ...media.errors import FileRejected
+from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
 from .folder import BatchFacts, EncodedImages
@@ -38,8 +43,8 @@ def write_data_set(
     source: AnyGenerator | ImageFolder,
     predicted: Mapping[str, Sequence[object]],
     label_secret: Callable[[], bytes],
-) -> BatchFacts:
-    """Write the table and the card into a batch folder, and return `facts` with the digest of the labels.
+) -> tuple[BatchFacts, tuple[str, ...]]:
+    """Write the table and the card into a batch folder. Return `facts` with the labels' digest, and the published columns.
 
     `labels` has each image's cluster, `training` describes the model, and `predicted` has a classifier's columns.
     """
@@ -74,13 +79,46 @@ def write_data_set(
     )
     write_card(folder, card)
     if not (columns and options.public):
-        return facts
+        return facts, ()
     # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
     table_hash = sha256((folder / METADATA_FILE).read_bytes())
     salt = tagged_hash("facechain/label-salt/v1", label_secret(), images_hash, table_hash)
+    published, details = tuple[str, ...](), dict[str, str]()
+    if options.publish_labels:
+        published, data = _published(
+            columns, encoded.indices, tagged_hash("facechain/published-salt/v1", salt)
+        )
+        if published:
+            (folder / PUBLISHED_LABELS_FILE).write_bytes(data)
+            details = RecordedFile.of(data).details()
+            # Another digest gives the batch its own registration, even if it has one without published labels.
+            salt = tagged_hash("facechain/label-salt/v1", salt)
     hashes = LabelHashes.of(rows(), list(columns), salt)
     (folder / HASHES_FILE).write_bytes(hashes.encode())
-    return _with_digest(facts, hashes)
+    return _with_details(facts, details | hashes.details()), published
+
+
+def check_publishable(source: ImageFolder, count: int) -> None:
+    """Raise `ConfigError` if the labels of a folder's first `count` images are too large to be published."""
+    table, indices = source.labels.table(source.names, is_private=False), range(min(count, len(source.names)))
+    _published(_declared_columns(table, source.labels.numbers, indices, bytes(32)), indices, bytes(32))
+
+
+def _published(
+    columns: Mapping[str, Column], indices: Sequence[int], salt: bytes
+) -> tuple[tuple[str, ...], bytes]:
+    """Return the columns that can be published, and their file. A `source` of the author's own table stays out too."""
+    values = {
+        name: column.values
+        for name, column in columns.items()
+        if not re.fullmatch(f"({SOURCE}_)*{SOURCE}", name)
+    }
+    labels = PublishedLabels.of([image_name(index).partition(".")[0] for index in indices], values, salt)
+    try:
+        return labels.columns, labels.encode()
+    except FileRejected as error:
+        hint = "remove columns from your table, make several batches, or leave out --publish-labels"
+        raise ConfigError(error.message, hint=hint) from error
 
 
 def _declared_columns(
@@ -106,9 +144,9 @@ def _declared_columns(
     return columns
 
 
-def _with_digest(facts: BatchFacts, hashes: LabelHashes) -> BatchFacts:
+def _with_details(facts: BatchFacts, details: dict[str, str]) -> BatchFacts:
     stages = (
-        replace(stage, details=make_details(dict(stage.details) | hashes.details()))
+        replace(stage, details=make_details(dict(stage.details) | details))
         if stage.label == facts.clustering
         else stage
         for stage in facts.stages

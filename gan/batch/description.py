@@ -122,6 +122,8 @@ class BatchDescription:
             parts.append(f"--reference {self.reference.path}")
             if self.reference.recognition is not None:
                 parts.append(f"--recognizer {self.reference.recognition.recognizer}")
+        if options.publish_labels:
+            parts.append("--publish-labels")
         return ", ".join([*parts, *self.additions])
 
     def to_json(self) -> dict[str, Any]:
@@ -194,6 +196,7 @@ def _choices(description: BatchDescription) -> dict[str, object]:
         "--seed": options.seed,
         "--micro-batch": options.micro_batch,
         "--private": options.public,
+        "--publish-labels": options.publish_labels,
         "the portrait options": options.portraits and options.portraits.details(),
         "the clustering": replace(options.clustering, detector=None),
         "the limit for duplicates": options.duplicate_rms,

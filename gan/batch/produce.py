@@ -30,7 +30,7 @@ from ..data.datasets import Pixels
 from ..data.face_framing import SAMPLE_IMAGES
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, find_label, recorded_terms, terms_of, training_record
-from .data_set import write_data_set
+from .data_set import check_publishable, write_data_set
 from .description import open_renderer
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
@@ -90,6 +90,8 @@ class ProducedBatch:
     """Where a `BatchProducer` kept the names that a private batch from a folder omits."""
     without_face: Sequence[str] = ()
     """The images that passed a filter with a recogniser by their pixels alone, because no face was found in them."""
+    published_labels: Sequence[str] = ()
+    """The columns that the author's node is to hand out."""
 
 
 def produce(
@@ -177,6 +179,8 @@ class _Job:
         check_new(out)
         if self.declared is None:
             self._fit(fit_clusters, self.options.count)
+        elif self.options.publish_labels:
+            check_publishable(self.declared, self.options.count)
         if self.watermarks is not None:
             self.watermarks.check_size(self.loaded.width, self.loaded.height)
         if self.store is not None:
@@ -246,7 +250,7 @@ class _Job:
         names = [image_name(index) for index in selection.indices]
         write_clustering(clustering, names, selection.images, folder / CLUSTERING_FOLDER)
         columns = annotate(folder)
-        final_facts = write_data_set(
+        final_facts, published_labels = write_data_set(
             folder,
             encoded,
             labels=labels,
@@ -275,6 +279,7 @@ class _Job:
             device=selection.computed_by.get("device"),
             blank=[self.declared.names[index] for index in selection.blank] if self.declared else (),
             without_face=without_face,
+            published_labels=published_labels,
         )
 
     def _without_face(self, selection: Selection) -> list[str]:

@@ -66,8 +66,15 @@ class ProduceOptions:
     """The generator index of the first candidate."""
     is_seed_random: bool | None = None
     """False for a seed that a person made up, and None if that is unknown."""
+    publish_labels: bool = False
+    """Whether the author's node is to hand out the labels that do not follow from the chain, except `source`."""
 
     def __post_init__(self) -> None:
+        if self.publish_labels and not self.public:
+            raise ConfigError(
+                "a private batch cannot publish its labels, because labels can be names",
+                hint="leave out --publish-labels, or make the batch public",
+            )
         if self.count > MAX_BATCH_RECORDS:
             raise ConfigError(
                 f"a batch has at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",

@@ -57,6 +57,7 @@ _OWN_TEXTS: Final = frozenset(
         ),
         *(
             layout.HASHES_FILE,
+            layout.PUBLISHED_LABELS_FILE,
             layout.EXPRESSIONS_FILE,
             layout.CLUSTER_LABELS_FILE,
             layout.CLUSTER_DESCRIPTIONS_FILE,

@@ -17,6 +17,7 @@ from typing import Final, Self
 from ...consensus.base.hashing import sha256
 from ...consensus.payloads import MAX_VALUE_BYTES
 from ..errors import FileRejected
+from .published_labels import HASH_DETAIL, SIZE_DETAIL
 from .table import image_stem
 
 HASHES_FILE: Final = "label-hashes.json"
@@ -84,13 +85,22 @@ def committed_columns(details: Mapping[str, str]) -> tuple[str, ...]:
 
 def without_digest(details: Iterable[tuple[str, str]]) -> tuple[tuple[str, str], ...]:
     """Return a stage's details for a batch that is not published, which does not even name its labels."""
-    return tuple(item for item in details if item[0] not in {DIGEST_DETAIL, COLUMNS_DETAIL})
+    omitted = {DIGEST_DETAIL, COLUMNS_DETAIL, HASH_DETAIL, SIZE_DETAIL}
+    return tuple(item for item in details if item[0] not in omitted)
+
+
+def is_same_label(stated: object, registered: object) -> bool:
+    """Return whether two values give a row the same hash. Raises TypeError if one is no value of JSON."""
+    return _canonical(_plain(stated)) == _canonical(_plain(registered))
 
 
 def _row_hash(stem: str, values: Iterable[object], salt: str) -> str:
+    return sha256(_canonical([salt, stem, list(map(_plain, values))])).hex()
+
+
+def _plain(value: object) -> object:
     # pandas saves the integers of a column with gaps as floats.
-    plain = [int(value) if isinstance(value, float) and value.is_integer() else value for value in values]
-    return sha256(_canonical([salt, stem, plain])).hex()
+    return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 def _canonical(content: object) -> bytes:

@@ -76,6 +76,10 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "put_object": "The file must have that SHA-256, be an image that can be registered, and belong to a public batch "
     "that is on the chain or in this node's mempool. For a private batch, a node accepts only encrypted files. The "
     "settings `max_image_mib` and `uploaded_images_mib` limit one file and all uploads together.",
+    "get_batch_labels": "`id` is that of any part. The file is sent as a download, and is not requested from peers. "
+    "Compare it with `published_labels_sha256` in the batch's clustering stage.",
+    "put_batch_labels": "`id` is that of the batch's first part. The file must have the recorded SHA-256 and size, and "
+    "at most 16 MiB. It counts against `uploaded_images_mib`. The node deletes it when an image of the batch is erased.",
     "post_objects": "Takes up to 16,384 files in a body of at most 24 MiB. The lengths are big-endian. At the first "
     "file that is refused, the request ends with the error that `PUT` would give. The files before it are kept.",
     "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use it to "
@@ -239,6 +243,7 @@ mark it without one. |
 one. |
 | 403 | `not-published` | The key that first registered an uploaded file has not published it. |
 | 404 | `not-registered` | The chain has no such image. |
+| 404 | `labels-not-published` | The batch's author has published no labels. |
 | 404 | `not-marked` | The token's key has not marked a file with this hash. |
 | 404 | `object-not-available`, `objects-disabled` | This node does not have the file, or stores no files at all. |
 | 404 | `peer-not-found`, `ban-not-found`, `block-not-found`, `statement-not-found`, `manifest-not-found`, \
@@ -252,10 +257,10 @@ network runs protocol version 1. |
 | 409 | `duplicate-approval` | The key has already approved this proposal. |
 | 409 | `bad-sequence`, `sequence-gap`, `sequence-taken` | The statement has the wrong sequence number. `expected` \
 is the one to sign with. |
-| 410 | `erased`, `withdrawn` | An uploaded file was erased or withdrawn. |
+| 410 | `erased`, `withdrawn` | An uploaded file was erased or withdrawn, or a batch's labels are gone for that reason. |
 | 413 | `oversized` | The body, a file or a statement is too large. |
 | 415 | `media-type` | The `Content-Type` is not one that the route accepts. |
-| 422 | `object-mismatch` | An uploaded file does not have the hash in the path. |
+| 422 | `object-mismatch` | An uploaded file does not have the hash in the path, or the one that its batch records. |
 | 422 | `idempotency-key-reused` | The `Idempotency-Key` was used for another image or with other parameters. |
 | 422 | any other rule | The statement is invalid. |
 | 429 | `mempool-full` | Too many statements are waiting for a block. |

@@ -533,6 +533,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             handle=HEX, level=TEXT, batch=maybe(HEX), record=maybe(NUMBER), height=maybe(NUMBER), confirmations=NUMBER,
         ),
         "put_object": record(hash=HEX, size_bytes=NUMBER),
+        "put_batch_labels": record(hash=HEX, size_bytes=NUMBER),
         "post_references": record(held=NUMBER),
         "post_objects": record(kept=NUMBER, known=NUMBER),
         "get_algorithms": record(watermarks=some(record(alg=TEXT)), fingerprints=some(record(alg=TEXT))),

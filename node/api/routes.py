@@ -32,6 +32,7 @@ from .handlers.bulk_downloads import post_download_objects
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
+from .handlers.published_labels import get_batch_labels, put_batch_labels
 from .handlers.upload_policy import post_references
 from .views.batch_listings import STEPS
 
@@ -166,6 +167,23 @@ ROUTES: Final[tuple[Route, ...]] = (
         registry.get_batch_withdrawals,
         "The indices of a batch's withdrawn and erased images",
         errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/labels",
+        get_batch_labels,
+        "The file of labels that a batch's author has published, if it was uploaded to this node",
+        answers=(OCTETS,),
+        errors=(404, 410),
+    ),
+    Route(
+        method="PUT",
+        path="/v1/batches/{id}/labels",
+        handler=put_batch_labels,
+        summary="Upload the file of labels that the clustering stage of a registered or pending batch records",
+        access=Access.WRITE,
+        takes=(OCTETS,),
+        statuses=(200, 201),
+        errors=(403, 404, 408, 410, 413, 422, 507),
     ),
     _get(
         "/v1/batches/{id}/grants",

@@ -1,8 +1,8 @@
 """Deletes this node's copies of an image when the chain contains a request to erase it.
 
-That includes the small copy kept for visual comparison. All requests are carried out again at each start,
-since a restored backup may have brought files back. Until a file is deleted, the module `unservable_files` stops the
-node from serving it.
+That includes the small copy kept for visual comparison, and the published labels of the image's batch. All requests
+are carried out again at each start, since a restored backup may have brought files back. Until a file is deleted, the
+modules `unservable_files` and `label_status` stop the node from serving it.
 """
 
 from __future__ import annotations
@@ -15,10 +15,12 @@ from typing import Final
 
 from ...consensus.withhold_or_erase_requests import Erasure, FileState
 from ..chain.chain_writer import ChainRunner
+from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader
 from ..proofs.file_serving_status import FileStates
 from .block_images import batch_files
 from .combined_store import ImageFolders
+from .label_status import batches_with, parts_of
 
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
@@ -36,6 +38,7 @@ class Eraser:
         self._chain = runner.chain
         self._folders = folders
         self._states = FileStates()
+        self._groups = GroupIndex()
         self._known = 0
         self._wake = asyncio.Event()
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())
@@ -78,12 +81,19 @@ class Eraser:
                 named |= self._folders.digests()
                 break
             named.update(files)
-        ordered, deleted = sorted(named), 0
+        ordered, deleted, labels = sorted(named), 0, self._folders.uploaded.labels
+        labelled, affected = labels.batches(), {request.batch for request in requests}
         for start in range(0, len(ordered), FILES_PER_READ):
             with self._chain.snapshot() as chain:
                 some = ordered[start : start + FILES_PER_READ]
                 erased = [name for name in some if self._states.state(chain, name) is FileState.ERASED]
+                affected |= batches_with(chain, erased if labelled else ())
             deleted += self._folders.erase(erased)
+        for batch in labelled:
+            with self._chain.snapshot() as chain:
+                parts = parts_of(chain, self._groups, batch)
+            if not affected.isdisjoint(parts):
+                deleted += labels.remove((batch,))
         if deleted:
             _log.info("deleted %d erased files and references", deleted)
 

@@ -16,6 +16,8 @@ from pathlib import Path
 
 from .damaged_uploads import DamagedUploads
 from .hashed_files import FOLDER_MODE, HashedFiles
+from .label_files import FOLDER as LABELS_FOLDER
+from .label_files import LabelFiles
 from .s3_files import FILES_PER_STEP, BucketFiles
 from .s3_index import ObjectState
 
@@ -28,6 +30,7 @@ class UploadedFiles(HashedFiles):
         super().__init__(root)
         self.remote = remote
         self.damaged = DamagedUploads(root)
+        self.labels = LabelFiles(root / LABELS_FOLDER)
         self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
         self._local_count = 0
@@ -36,6 +39,7 @@ class UploadedFiles(HashedFiles):
     def open(self) -> None:
         """Create the folder, delete partly written files and count the complete ones. S3 need not be reachable."""
         self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        self.labels.open()
         with self._lock:
             self.damaged.load()
             self._local_count = self._local_bytes = 0
@@ -58,8 +62,12 @@ class UploadedFiles(HashedFiles):
 
     @property
     def size_bytes(self) -> int:
-        """Total size of the uploaded files, local and in the bucket."""
-        return self._local_bytes + (0 if self.remote is None else self.remote.index.size_bytes)
+        """Total size of the uploaded images, local and in the bucket, and of the published labels."""
+        return (
+            self._local_bytes
+            + self.labels.size_bytes
+            + (0 if self.remote is None else self.remote.index.size_bytes)
+        )
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return a file, or its first `size` bytes, or None if it is missing. Raises StorageUnavailable."""

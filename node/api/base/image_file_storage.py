@@ -284,6 +284,20 @@ class ImageFileStore:
             checked = zip(files, pool.map(is_intact_png, contents), strict=True)
             return sum(self._keep(*file, is_checked=is_intact) for file, is_intact in checked)
 
+    def get_labels(self, batch: bytes, digest: bytes) -> bytes | None:
+        """Return a batch's file of published labels, or None if it is missing or the operator has hidden it."""
+        return None if self._hidden.is_hidden_by_operator(digest) else self.files.labels.get(batch, digest)
+
+    def keep_labels(self, batch: bytes, digest: bytes, data: bytes) -> bool:
+        """Store a batch's verified file of labels within the quota. Return False if it was already stored."""
+        if self.files.labels.get(batch, digest) is not None:
+            return False
+        with self._lock:
+            self._check_space(len(data), what="labels")
+            self.files.labels.write(batch, digest, data)
+        self._warn()
+        return True
+
     def check_size(self, size: int) -> None:
         """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""
         if size > self.max_file_bytes:
@@ -305,7 +319,7 @@ class ImageFileStore:
                 capacity = min(capacity, used + max(free - OBJECT_FREE_DISK_BYTES, 0))
         return UploadSpace(used_bytes=used, quota_bytes=self._quota_bytes, capacity_bytes=capacity)
 
-    def _check_space(self, size: int) -> None:
+    def _check_space(self, size: int, *, what: str = "an image") -> None:
         space = self.space()
         needed = space.used_bytes + self._writing_bytes + size
         if needed > space.capacity_bytes:
@@ -313,7 +327,7 @@ class ImageFileStore:
                 self._is_refusing = True
                 _log.error("uploads are refused: %s", space)
             code = "object-folder" if space.is_limited_by_disk else "object-quota"
-            message = f"no space for an image of {size:,} bytes: {space}"
+            message = f"no space for {what} of {size:,} bytes: {space}"
             raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)
 
     def _warn(self) -> None:

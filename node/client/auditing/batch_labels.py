@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.model_terms import generation_details
 from ....consensus.image_records import NO_CLUSTER
-from ....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns
-from ....media.dataset.layout import HASHES_FILE
+from ....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns, is_same_label
+from ....media.dataset.layout import HASHES_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.people import portrait_columns
+from ....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
 from ....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
 from ....media.errors import ConfigError, FileRejected
 from ....media.files.image_finder import join_names
@@ -71,6 +72,8 @@ class PartLabels:
         self.digest = details.get(DIGEST_DETAIL)
         self.committed = committed_columns(details)
         """The columns that only the author has, and that `digest` covers."""
+        self.published = RecordedFile.in_stage(details.items())
+        """The file in which the author has published some of those columns."""
         self.needs_table = self._portraits is not None or self.digest is not None
         """Whether the part has more labels than clusters. Other folders may date from before there were tables."""
 
@@ -90,6 +93,7 @@ class ChainLabels:
         self.parts = {part: PartLabels(part.provenance, part.seed) for part in batch.parts}
         first = self.parts[batch.parts[0]]
         self.digest, self.committed, self.variety = first.digest, first.committed, first.variety
+        self.published = first.published
         self.needs_table = any(labels.needs_table for labels in self.parts.values())
 
     def of(self, image: BatchMember) -> dict[str, object]:
@@ -114,6 +118,7 @@ class LabelComparison:
     def __init__(self, contents: Contents) -> None:
         self._contents = contents
         self._hashes: dict[str, LabelHashes | str] = {}
+        self._published: dict[RecordedFile, PublishedLabels | str] = {}
         self._columns = {name: None for table in contents.tables.tables for name in table.columns}
         self._checked: set[str] = set()
         self.changed: dict[str, str] = {}
@@ -123,12 +128,19 @@ class LabelComparison:
         """Compare an image's rows with a record. A column that a table lacks states nothing false."""
         registered = part.of(record) if rows else {}
         differences, checked, obstacles = [], set[str](), []
+        published, lack = self._published_labels(part if rows else None, stem)
         for row in rows:
             values, columns = row.values, row.table.columns
             for name in filter(columns.__contains__, registered):
                 checked.add(name)
                 if not _is_same(values.get(name), registered[name]):
                     differences.append(f"{name} is {values.get(name)!r:.40} instead of {registered[name]!r}")
+            for name in (name for name in published if name in columns and name not in registered):
+                checked.add(name)
+                if not _is_published(values.get(name), published[name], is_text=row.table.is_text):
+                    differences.append(
+                        f"{name!r:.40} is {values.get(name)!r:.40} instead of {published[name]!r:.40}"
+                    )
             hashes = None if part.digest is None else self._hashes_for(part.digest, row.table)
             if isinstance(hashes, LabelHashes):
                 checked.update(hashes.columns)
@@ -137,10 +149,15 @@ class LabelComparison:
                         f"a value among {join_names(hashes.columns)} is not the registered one"
                     )
             elif hashes is not None and (
-                stated := [name for name in self._committed(part) if name in columns]
+                stated := [
+                    name for name in self._committed(part) if name in columns and name not in published
+                ]
             ):
                 obstacles.append(
-                    (row.table, f"the registered labels {join_names(stated)} cannot be compared: {hashes}")
+                    (
+                        row.table,
+                        f"the registered labels {join_names(stated)} cannot be compared: {lack or hashes}",
+                    )
                 )
         return Fit(
             differences="; ".join(dict.fromkeys(differences)),
@@ -173,6 +190,27 @@ class LabelComparison:
             not_compared=tuple(sorted({*not_compared, *tables.unusable})),
         )
 
+    def _published_labels(self, part: PartLabels | None, stem: str) -> tuple[dict[str, object], str]:
+        """Return an image's published labels, or else why their file cannot be used. Most batches have neither."""
+        if part is None or part.published is None:
+            return {}, ""
+        if part.published not in self._published:
+            self._published[part.published] = self._read_published(part.published)
+        found = self._published[part.published]
+        if isinstance(found, str):
+            return {}, found
+        return dict.fromkeys(found.columns) | found.labels_of(stem), ""
+
+    def _read_published(self, recorded: RecordedFile) -> PublishedLabels | str:
+        reason = f"{PUBLISHED_LABELS_FILE} is missing"
+        for name in self._contents.names:
+            if posixpath.basename(name) == PUBLISHED_LABELS_FILE:
+                try:
+                    return PublishedLabels.parse(self._contents.read(name, FILE_BYTES_MAX + 1), recorded)
+                except FileRejected as error:
+                    reason = error.message
+        return reason
+
     def _committed(self, part: PartLabels) -> Sequence[str]:
         hashes = self._hashes.get(part.digest or "")
         return hashes.columns if isinstance(hashes, LabelHashes) else part.committed
@@ -204,6 +242,14 @@ def _is_same(stated: object, registered: object) -> bool:
     if isinstance(stated, str) and stated != registered:
         return stated.strip().casefold() in {str(registered).casefold(), f"{registered}.0"}
     return stated == registered and not isinstance(stated, bool)
+
+
+def _is_published(cell: object, published: object, *, is_text: bool) -> bool:
+    if is_text and isinstance(published, list | dict):
+        return cell in (json.dumps(published), json.dumps(published, separators=(",", ":")), str(published))
+    with suppress(TypeError):  # Parquet has types that JSON lacks
+        return any(is_same_label(value, published) for value in (_readings(cell) if is_text else [cell]))
+    return False
 
 
 def _has_hash(hashes: LabelHashes, stem: str, values: Mapping[str, object], *, is_text: bool) -> bool:

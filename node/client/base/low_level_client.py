@@ -398,6 +398,17 @@ class NodeApi(NodeSession):
         with _decoding("objects"):
             return split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
 
+    async def batch_labels(self, batch: bytes) -> bytes:
+        """Download the file of labels that a batch's author has published, unverified. `batch` is a part's id.
+
+        Raises NotFoundError if the node lacks it, and RefusedError after an erasure or a withdrawal.
+        """
+        return await self._download(f"/v1/batches/{batch.hex()}/labels")
+
+    async def put_batch_labels(self, batch: bytes, data: bytes) -> None:
+        """Upload the file of labels that a batch's clustering stage records. `batch` is the id of its first part."""
+        await self._request("PUT", f"/v1/batches/{batch.hex()}/labels", body=data, content_type=OCTETS)
+
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
         from ....media.formats.identification import format_of

@@ -182,6 +182,13 @@ def read_image_files(
             yield digest, data
 
 
+def read_produced_file(path: Path, name: str, max_bytes: int) -> bytes:
+    """Return a file of the produced batch in the folder or archive `path`, or no bytes if it has no such file."""
+    with open_source(path, keep_broken=True) as opened:
+        source = _produced_in(opened) or opened
+        return source.read(name, max_bytes=max_bytes) if name in source.names else b""
+
+
 def _produced_in(source: Source) -> Source | None:
     """Return the produced batch that a source is, or that is its only top-level folder, as after zipping it."""
     prefixes = {batch.prefix for batch in find_batches(source) if batch.is_produced}

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ....consensus.audit.model_terms import has_declared_origin, registered_terms
-from ....media.dataset.card import PORTRAIT_COLUMNS, DataCard, add_registration, write_card
+from ....media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, add_registration, write_card
 from ....media.dataset.layout import is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import CLUSTER, FILE_NAME, IMAGES, image_stem, read_metadata, write_metadata
@@ -18,6 +18,7 @@ from ..base.errors import RefusedError
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....media.dataset.published_labels import PublishedLabels
 
 
 def registration_of(batch: RegisteredBatch) -> FolderRegistration:
@@ -56,13 +57,18 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
 
 
 def write_data_set(
-    folder: Path, batch: RegisteredBatch, images: Sequence[BatchMember], names: Mapping[str, str]
+    folder: Path,
+    batch: RegisteredBatch,
+    images: Sequence[BatchMember],
+    names: Mapping[str, str],
+    published: PublishedLabels | None = None,
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Write the table and the card for those images that have a file in `names`, keeping what a user added.
 
-    Return the labels that came from the chain, and the registered labels that the table lacks.
+    Return the columns that are from the chain or `published`, and the registered ones that the table lacks.
     """
     chain, derived, added = ChainLabels(batch), dict[str, object](), dict[str, object]()
+    authored = dict[str, object]()
     table = list(read_metadata(folder))
     earlier = {image_stem(row): row for row in table}
     stems = {image.stem for image in batch.images()} if table else set()
@@ -72,6 +78,14 @@ def write_data_set(
             if image.stem in names:
                 labels = chain.of(image)
                 row = {FILE_NAME: f"{IMAGES}/{names[image.stem]}", **labels}
+                if published is not None and chain.parts[image.part].published == chain.published:
+                    own = {
+                        name: value
+                        for name, value in published.labels_of(image.stem).items()
+                        if name not in row
+                    }
+                    authored.update(own)
+                    row |= own
                 others = {
                     name: value for name, value in earlier.get(image.stem, {}).items() if name not in row
                 }
@@ -81,7 +95,7 @@ def write_data_set(
         yield from (row for row in table if image_stem(row) not in stems)
 
     write_metadata(folder, rows())
-    missing = tuple(name for name in chain.committed if name not in added)
+    missing = tuple(name for name in chain.committed if name not in added and name not in authored)
     provenance, registration = batch.provenance, registration_of(batch)
     meanings = {CLUSTER: "its cluster.", **PORTRAIT_COLUMNS}
     kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
@@ -92,7 +106,8 @@ def write_data_set(
         terms=registration.terms,
         is_declared=has_declared_origin(provenance),
         variety=chain.variety,
-        columns={name: meanings[name] for name in derived},
+        columns={name: meanings[name] for name in derived}
+        | {name: PERSON_ID_COLUMN.get(name, "published by the author.") for name in authored},
         suffixes=tuple(sorted({name[name.rindex(".") :] for name in names.values()})),
         notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)
         if missing
@@ -100,4 +115,4 @@ def write_data_set(
     )
     write_card(folder, card)
     add_registration(folder, registration, is_published=True, is_generated=provenance.header.micro_batch > 0)
-    return tuple(derived), missing
+    return tuple(derived | authored), missing

@@ -5,18 +5,19 @@ Both verify the registration, gather the images, and write the table, the card a
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_evidence import BatchEvidence
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import UNVOUCHED_TEXT
 from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.layout import IMAGES, PROOF_FILE
-from ....media.dataset.people import PERSON
+from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
+from ....media.dataset.people import PERSON, PERSON_ID
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
@@ -30,6 +31,7 @@ from ..auditing.registered_batch import portable_evidence, read_registered_batch
 from ..auditing.trust_store import read_network, trust_store
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
+from .authors_labels import AuthorsLabels, gather_labels
 from .data_set_files import claim_folder, registration_of, write_data_set
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
@@ -37,9 +39,12 @@ from .results import FetchedBatch
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....media.dataset.published_labels import PublishedLabels
     from ..auditing.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
     from ..submitting.delivery import Progress
+
+WRONG_FILE: Final = "the node sent another file than the registered one"
 
 
 class NoTrustAnchor(CheckFailedError):
@@ -144,9 +149,11 @@ async def _fill(
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
+        authors = await gather_labels(client, batch, folder)
         if count is not None:
             first = _whole_people(batch, wanted, count)
-            wanted = [image for at, image in enumerate(wanted) if at < first or image.stem in files.earlier]
+            chosen = _with_same_people(wanted, first, authors.labels)
+            wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
         for stem in sorted(gone.keys() & files.earlier.keys()):
             if client is None:
                 files.undeleted += files.earlier[stem]
@@ -156,11 +163,17 @@ async def _fill(
         evidence = batch.evidence if client is None else await portable_evidence(client, batch)
         await in_thread(lambda: write_file(folder / PROOF_FILE, evidence.encode()))
         obstacles = await gather_images(client, wanted, files)
-        labels = await in_thread(write_data_set, folder, batch, wanted, files.saved)
+        labels = await in_thread(write_data_set, folder, batch, wanted, files.saved, authors.labels)
     except FileRejected as error:
         raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
     found = _result(folder, batch, files, wanted=wanted, gone=gone, labels=labels, obstacles=obstacles)
-    return replace(found, awaits_checkpoint=not evidence.is_final)
+    return replace(_with_outcome(found, authors), awaits_checkpoint=not evidence.is_final)
+
+
+def _with_outcome(found: FetchedBatch, authors: AuthorsLabels) -> FetchedBatch:
+    if authors.is_forged:
+        return replace(found, failed={**found.failed, PUBLISHED_LABELS_FILE: WRONG_FILE})
+    return found if authors.warning is None else replace(found, warnings=(*found.warnings, authors.warning))
 
 
 def _whole_people(batch: RegisteredBatch, images: Sequence[BatchMember], count: int) -> int:
@@ -170,6 +183,21 @@ def _whole_people(batch: RegisteredBatch, images: Sequence[BatchMember], count: 
     while person is not None and count < len(images) and labels.of(images[count]).get(PERSON) == person:
         count += 1
     return count
+
+
+def _with_same_people(images: Sequence[BatchMember], count: int, labels: PublishedLabels | None) -> set[str]:
+    """Name the first `count` images, and all others of their published people, which may be anywhere in the batch."""
+    chosen = {image.stem for image in images[:count]}
+    if labels is None:
+        return chosen
+    rows = ((image.stem, labels.labels_of(image.stem)) for image in images)
+    people = {
+        stem: json.dumps([row[PERSON], row.get(PERSON_ID)])
+        for stem, row in rows
+        if row.get(PERSON) is not None
+    }
+    wanted = {people[stem] for stem in chosen & people.keys()}
+    return chosen | {stem for stem, person in people.items() if person in wanted}
 
 
 def _result(
@@ -184,11 +212,7 @@ def _result(
 ) -> FetchedBatch:
     registration, (derived, missing_labels) = registration_of(batch), labels
     model, missing = batch.provenance.model, [image.stem for image in files.lacking(wanted)]
-    forged = {
-        stem: "the node sent another file than the registered one"
-        for stem in missing
-        if stem in files.rejected
-    }
+    forged = {stem: WRONG_FILE for stem in missing if stem in files.rejected}
     return FetchedBatch(
         path=folder,
         batch=batch.id,

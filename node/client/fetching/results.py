@@ -42,9 +42,9 @@ class FetchedBatch:
     missing: tuple[str, ...]
     """The images that could be neither downloaded nor generated."""
     failed: Mapping[str, str]
-    """The images that were not saved because they failed a check, each with the reason."""
+    """The images, and any file of labels, that were not saved because they failed a check, each with the reason."""
     labels: tuple[str, ...]
-    """The columns of `metadata.jsonl` that follow from the chain."""
+    """The columns of `metadata.jsonl` that follow from the chain, or that the author has published."""
     missing_labels: tuple[str, ...]
     """The registered columns that only the author has."""
     warnings: tuple[str, ...]

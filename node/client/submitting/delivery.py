@@ -321,14 +321,15 @@ class BatchDelivery:
         return has_seed and earlier.openness >= chosen.openness and not await self._has_other_labels(batch)
 
     async def _has_other_labels(self, batch: dict[str, Any]) -> bool:
-        """Return whether an earlier registration commits to other labels, so that this folder would fail its audit."""
+        """Return whether an earlier registration commits to other labels, or does not publish those that this one does."""
         from ....media.dataset.label_digest import DIGEST_DETAIL
 
         own, clustering = self.draft.labels_digest, batch.get("clustering")
         if own is None or not isinstance(clustering, str):
             return False
         stage = (await self._client.statement(bytes.fromhex(clustering))).content.get("payload")
-        return isinstance(stage, dict) and stage.get("details", {}).get(DIGEST_DETAIL, own) != own
+        default = None if self.draft.published_labels else own
+        return isinstance(stage, dict) and stage.get("details", {}).get(DIGEST_DETAIL, default) != own
 
     async def _ensure_submitted(
         self,
@@ -511,6 +512,23 @@ class BatchDelivery:
             erased=erased,
             is_repeat=is_repeat,
         )
+        await self._send_labels(erased)
+
+    async def _send_labels(self, erased: frozenset[bytes]) -> None:
+        """Upload the labels that the batch publishes, unless one of its files is among the `erased`."""
+        recorded, first = self.draft.published_labels, self._part_items[0].id
+        if recorded is None or first is None:
+            return
+        from . import label_upload
+
+        images, result = self._objects, {"labels": label_upload.ERASED}
+        if erased.isdisjoint(self._group.records().file_hashes()):
+            self._objects = images | label_upload.INTERRUPTED
+            folder = Path(self.draft.path) if self._folder is None else self._folder.path
+            result = await label_upload.send_labels(self._client, first, recorded, folder)
+        self._objects = images | result
+        if result["labels"] != label_upload.HELD:
+            self._warnings.append(f"the published labels were {result['labels']}")
 
     def _content_key(self) -> bytes:
         from ...keys.image_encryption import content_key

@@ -39,6 +39,7 @@ from ..base.errors import CheckFailedError, RefusedError
 if TYPE_CHECKING:
     from ....consensus.image_records import Records
     from ....consensus.statement import Statement
+    from ....media.dataset.published_labels import RecordedFile
     from ...settings.data_dir import DataDir
     from ..batch.provenance_stages import StageDraft
 
@@ -123,6 +124,14 @@ class Draft:
 
         details = (item for stage in self.stages if stage.label == self.clustering for item in stage.details)
         return dict(details).get(DIGEST_DETAIL)
+
+    @property
+    def published_labels(self) -> RecordedFile | None:
+        """The file of labels that the node is to hand out, if a stage records one."""
+        from ....media.dataset.published_labels import RecordedFile
+
+        details = (item for stage in self.stages if stage.label == self.clustering for item in stage.details)
+        return RecordedFile.in_stage(details)
 
     @property
     def is_list(self) -> bool:
@@ -252,7 +261,8 @@ class Outbox:
             # again.
             group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds))
         labels = draft.labels_digest
-        if labels and group.exists and group.draft().labels_digest not in {labels, None}:
+        accepted = {labels} if draft.published_labels else {labels, None}
+        if labels and group.exists and group.draft().labels_digest not in accepted:
             # The same images were produced again with other labels, which need a registration of their own.
             group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
         if group.exists:

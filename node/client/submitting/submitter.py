@@ -232,7 +232,7 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
         draft, receipt = group.draft(), group.receipt()
         wanted = max(wait, draft.wait)
         if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)) or (
-            receipt["objects"].get("failed") and Path(draft.path).exists()
+            any(map(receipt["objects"].get, ("failed", "labels_failed"))) and Path(draft.path).exists()
         ):
             yield group, wanted
 

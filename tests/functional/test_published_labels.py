@@ -1,0 +1,206 @@
+"""`produce --publish-labels`: the labels travel through the author's node, and audits check them."""
+
+import asyncio
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.node import http_server
+from facechain.node.client import AsyncNodeClient, NodeClient
+from support.chain import SUBMITTER
+from support.commands import output, report
+from support.relay import refusal, relay
+from support.submitting import images, serve
+
+pytestmark = pytest.mark.usefixtures("keeper")
+
+FILE = "published-labels.json"
+MARKUP = "<b>[a](b)"
+PEOPLE = ["Ann", "Bob", "Ann"]
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def produce(root, out, *options):
+    fixed = ("--no-submit", "--cluster-by", "pixels", "--clusters", "1", "--data-dir", str(root / "data"))
+    source = ("--images", str(root / "theirs"), "--model", "other")
+    return run(["produce", "--out", str(root / out), *fixed, *source, *options])
+
+
+@pytest.fixture(scope="module")
+def produced(tmp_path_factory):
+    root = tmp_path_factory.mktemp("produced")
+    names = sorted(path.name for path in images(root / "theirs").iterdir())
+    rows = (
+        {"file_name": name, "person": person, MARKUP: 1, "source": "secret", "mask_file_name": "m"}
+        for name, person in zip(names, PEOPLE, strict=True)
+    )
+    write_metadata(root / "theirs", rows)
+    assert produce(root, "published", "--publish-labels") == produce(root, "plain") == 0
+    return root
+
+
+@pytest.fixture
+def batch(produced, capsys):
+    capsys.readouterr()
+    return shutil.copytree(produced / "published", Path("batch"))
+
+
+def submit(folder, **options):
+    with NodeClient() as node:
+        return node.submit(Path(folder), key=SUBMITTER, wait=1, **options)
+
+
+def fetch(capsys, receipt, *options, out="faces"):
+    return output(capsys, "fetch", receipt.parts[0].id.hex(), "--out", out, *options)
+
+
+def said(capsys, *arguments, code=0):
+    assert run(list(arguments)) == code
+    return report(capsys)
+
+
+def through(change, call):
+    async def ask():
+        async with (
+            relay(os.environ["FACECHAIN_API"], change) as url,
+            AsyncNodeClient(url, patience_seconds=0) as node,
+        ):
+            return await call(node)
+
+    return asyncio.run(ask())
+
+
+def test_fetched_labels_are_checked_and_no_change_can_be_hidden(batch, capsys):
+    (batch / FILE).write_bytes((batch / FILE).read_bytes().replace(b"\n", b"\r\n"))
+    receipt = submit(shutil.make_archive("batch", "zip", ".", "batch"))
+    assert receipt.objects == {"sent": 3, "labels": "held"}
+    result, faces = fetch(capsys, receipt), Path("faces")
+    assert (result["missing_labels"], result["warnings"]) == (["source", "source_source"], [])
+    rows = list(read_metadata(faces))
+    assert [row["person"] for row in rows] == PEOPLE
+    assert set(rows[0]) == {"file_name", *result["labels"]} >= {"person_id", "mask_file", MARKUP}
+    assert "secret" not in (faces / FILE).read_text()
+    assert MARKUP not in (faces / "README.md").read_text()
+    with NodeClient() as node:
+        assert set(node.audit_batch(faces, regenerate=False).labels.checked) == set(result["labels"])
+    for command in ("audit", "verify"):
+        assert "person_id" in said(capsys, command, "faces")
+
+    for person, code in (("Ann", 0), ("Bob", 2)):
+        (faces / "own.csv").write_text(f"file_name,person,{MARKUP}\nimages/00000000.png,{person},1\n")
+        said(capsys, "verify", "faces", code=code)
+    (faces / "own.csv").unlink()
+    write_metadata(faces, [rows[0] | {"person": "Eve"}, *rows[1:]])
+    original = (faces / FILE).read_text()
+    for text, problem in (
+        (original, "'Eve' instead of 'Ann'"),
+        (original.replace("Ann", "Eve", 1), f"{FILE} is not the registered one"),
+        (None, f"{FILE} is missing"),
+    ):
+        (faces / FILE).unlink() if text is None else (faces / FILE).write_text(text)
+        for command in ("audit", "verify"):
+            assert problem in said(capsys, command, "faces", code=2)
+    fetch(capsys, receipt)
+    assert list(read_metadata(faces)) == rows
+
+
+def test_count_takes_whole_people_and_a_loose_copy_is_checked(batch, capsys):
+    fetch(capsys, submit(batch), "--count", "1")
+    assert sorted(path.stem for path in Path("faces/images").iterdir()) == ["00000000", "00000002"]
+    said(capsys, "audit", "faces", "--subset")
+    for name in ("registration.json", "batch.fcproof"):
+        Path("faces", name).unlink()
+    write_metadata(Path("faces"), [row | {"person": "Eve"} for row in read_metadata(Path("faces"))])
+    assert "'Eve' instead of 'Ann'" in said(capsys, "audit", "faces", code=2)
+
+
+@pytest.mark.parametrize("option", ["private", "encrypt", "unpublished"])
+def test_a_batch_that_is_not_published_names_no_labels(batch, option):
+    receipt = submit(batch, **{option: True})
+    with NodeClient() as node:
+        stages = [node.ask(lambda api, item=item: api.statement_bytes(item.id)) for item in receipt.stages]
+    assert b"published_labels" in (batch / "batch.json").read_bytes()
+    assert b"label" not in b"".join(stages)
+    assert "labels" not in receipt.objects
+
+
+def test_option_is_off_by_default_and_refused_for_a_private_batch(produced, capsys):
+    assert not (produced / "plain" / FILE).exists()
+    assert b"published_labels" not in (produced / "plain/batch.json").read_bytes()
+    for option in ("--private", "--encrypt"):
+        assert produce(produced, "private", "--publish-labels", option) != 0
+        assert "labels can be names" in capsys.readouterr().err
+
+
+def test_labels_beyond_the_limit_are_refused_before_the_images_are_read(produced, capsys, monkeypatch):
+    monkeypatch.setattr("facechain.media.dataset.published_labels.FILE_BYTES_MAX", 100)
+    monkeypatch.setattr("facechain.gan.batch.produce._Job.select", None)
+    assert produce(produced, "large", "--publish-labels") != 0
+    assert "the limit is 100" in capsys.readouterr().err
+
+
+def test_labels_can_be_published_for_registered_images_and_only_once(produced, batch):
+    plain = submit(shutil.copytree(produced / "plain", "plain"))
+    first, second = submit(batch), submit(batch)
+    assert plain.parts[0].id != first.parts[0].id == second.parts[0].id
+    assert second.objects["labels"] == "held"
+
+
+def test_missing_file_is_reported_by_submit_and_by_fetch(batch, capsys):
+    (batch / FILE).rename("aside")
+    receipt = submit(batch)
+    assert "missing or changed" in receipt.warnings[-1]
+    result = fetch(capsys, receipt)
+    assert "this node lacks the published labels" in result["warnings"][0]
+    assert "person" in result["missing_labels"]
+    said(capsys, "audit", "faces")
+    Path("aside").rename(batch / FILE)
+    assert "person" in fetch(capsys, submit(batch))["labels"]
+
+
+def test_wrong_file_from_a_node_fails_and_an_older_node_has_none(batch):
+    part = submit(batch).parts[0].id
+
+    def fetched(change):
+        return through(
+            lambda path, body: change(body) if path.endswith("/labels") else body,
+            lambda node: node.fetch(part, Path("faces")),
+        )
+
+    forged = fetched(lambda body: body.replace(b"Ann", b"Eve"))
+    assert (list(forged.failed), forged.labels, Path("faces", FILE).exists()) == ([FILE], ("cluster",), False)
+    older = fetched(lambda _: refusal(404, "no-such-path"))
+    assert older.is_complete
+    assert "lacks the published labels" in older.warnings[0]
+
+
+def test_submit_to_an_older_node_registers_the_images_and_warns(batch, monkeypatch):
+    routes = tuple(route for route in http_server.ROUTES if not route.path.endswith("/labels"))
+    monkeypatch.setattr(http_server, "ROUTES", routes)
+    older = serve(monkeypatch, Path("older").absolute())
+    older.node.blocks_after_submit = 1
+    try:
+        receipt = submit(batch)
+    finally:
+        older.__exit__(None, None, None)
+    assert (receipt.objects["sent"], receipt.objects.get("labels_failed")) == (3, None)
+    assert "this node takes no labels" in receipt.warnings[-1]
+
+
+def test_resume_uploads_labels_that_the_quota_kept_out(batch, keeper, monkeypatch):
+    store = keeper.server._context.objects
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "_quota_bytes", sum(path.stat().st_size for path in batch.glob("images/*")))
+        assert "no space for labels" in submit(batch).warnings[-1]
+    with NodeClient() as node:
+        (resumed,) = node.resume(key=SUBMITTER)
+        assert resumed.receipt.objects == {"sent": 3, "labels": "held"}
+        assert node.resume(key=SUBMITTER) == []
