@@ -255,7 +255,7 @@ def _is_published(cell: object, published: object, *, is_text: bool) -> bool:
 def _has_hash(hashes: LabelHashes, stem: str, values: Mapping[str, object], *, is_text: bool) -> bool:
     choices = [_readings(values.get(name)) if is_text else [values.get(name)] for name in hashes.columns]
     with suppress(TypeError):  # Parquet has types that JSON lacks
-        return any(hashes.matches(stem, row) for row in islice(product(*choices), READINGS_MAX))
+        return any(hashes.has_values(stem, row) for row in islice(product(*choices), READINGS_MAX))
     return False
 
 
