@@ -26,11 +26,11 @@ from ..consensus.payloads import (
     MAX_VALUE_BYTES,
     Stage,
 )
+from ..media.dataset.layout import STAGE_FILE
 from ..media.files.atomic_write import write_atomically
 from .errors import StageError
 from .json_files import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
 
-STAGE_FILE = "stage.json"
 FORMAT = "facechain-stages-1"
 _STATEMENT_ID = re.compile(r"[0-9a-f]{64}")
 

@@ -17,8 +17,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..consensus.base.hashing import sha256
-from .anonymization.onnx_network import OnnxNetwork
 from .errors import MissingPackageError
+from .onnx_network import OnnxNetwork
 from .pixels.pixel_hashing import Pixels
 from .portraits.codes import portrait_codes
 from .portraits.recipe import PORTRAITS_SHA256, CannotRegenerate, PortraitRecipe

@@ -1099,9 +1099,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "CELEBA_CROP": "media.anonymization.detection.whole_image_as_face:CELEBA_CROP",
     },
     "media.anonymization.painter": {
-        "PROBE_FILE": "media.anonymization.onnx_network:PROBE_FILE",
-        "PAINTER_FILE": "media.anonymization.onnx_network:PAINTER_FILE",
-        "MAX_FILE_BYTES": "media.anonymization.onnx_network:MAX_FILE_BYTES",
+        "PROBE_FILE": "media.onnx_network:PROBE_FILE",
+        "PAINTER_FILE": "media.onnx_network:PAINTER_FILE",
+        "MAX_FILE_BYTES": "media.onnx_network:MAX_FILE_BYTES",
         "CODE": "media.anonymization.model_v1:CODE",
         "CODE_SPREAD": "media.anonymization.model_v1:CODE_SPREAD",
         "EMPHASIS": "media.anonymization.model_v1:EMPHASIS",
@@ -1391,6 +1391,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "kept_in_outbox": "add_resume_advice",
     },
     "node.client.submitting.outbox": {"file_lock": "media.files.locks:file_lock", "Group": "OutboxBatch"},
+    "node.client.submitting.statement_signing": {"known_network": "node.settings.data_dir:known_network"},
     "node.client.submitting.thumbnails_and_privacy_warnings": {"find_public": "already_public_warnings"},
     "node.client.submitting.withdrawal_targets": {
         "Claim": "RegistrationRecord",

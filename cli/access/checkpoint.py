@@ -13,7 +13,8 @@ import click
 
 from ...media.system.signals import call_on_signals
 from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
-from ...node.client.submitting.statement_signing import Author, known_network
+from ...node.client.submitting.statement_signing import Author
+from ...node.settings.data_dir import known_network
 from ..common.key_files_and_passphrases import Passphrases, open_key
 from ..common.options import (
     api_option,

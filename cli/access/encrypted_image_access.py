@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.client.submitting.statement_signing import known_network
+from ...node.settings.data_dir import known_network
 from ..common.hexadecimal import read_hash
 from ..common.key_files_and_passphrases import Passphrases, open_key, public_key
 from ..common.options import (

@@ -72,8 +72,8 @@ def submit_batch_folder(
     """
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.statement_signing import known_network
     from ...node.client.submitting.submitter import submit_batch
+    from ...node.settings.data_dir import known_network
 
     with bars() as progress:
         folder = read_folder(path, progress, skip_damaged=skip_damaged)

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ...node.client.submitting.statement_signing import Author, known_network
+from ...node.client.submitting.statement_signing import Author
+from ...node.settings.data_dir import known_network
 from ..errors import CommandError
 from .hexadecimal import hash_unless_file
 from .key_files_and_passphrases import Passphrases, open_key

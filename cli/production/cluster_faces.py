@@ -64,7 +64,8 @@ def cluster(
     from ...gan.clusters.stage_record import clustering_record
     from ...gan.clusters.stored_images import open_stored_images
     from ...gan.model.latents import parse_seed
-    from ...gan.provenance_records import STAGE_FILE, extend, read_stages, write_stages
+    from ...gan.provenance_records import extend, read_stages, write_stages
+    from ...media.dataset.layout import STAGE_FILE
     from ...media.portraits.options import SAMPLINGS
 
     with progress_bar(None, "decode") as advance:

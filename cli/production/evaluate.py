@@ -132,7 +132,8 @@ def evaluate(
     from ...gan.metrics import evaluate as evaluation
     from ...gan.metrics.extractors import open_network
     from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
-    from ...gan.provenance_records import STAGE_FILE, extend, write_stages
+    from ...gan.provenance_records import extend, write_stages
+    from ...media.dataset.layout import STAGE_FILE
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()

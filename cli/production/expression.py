@@ -374,7 +374,7 @@ def show_table(*, table: Path, as_json: bool) -> None:
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
     from ...gan.expression.inference_inputs import is_batch
-    from ...gan.expression.predictions_file import EXPRESSIONS_FILE
+    from ...media.dataset.layout import EXPRESSIONS_FILE
 
     if len(images) != 1 or not is_batch(images[0]):
         raise UsageError(f"--annotate needs exactly one batch folder, not {' '.join(map(str, images))}")

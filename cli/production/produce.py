@@ -499,7 +499,7 @@ def _marker(
     The manifests name the network, the author's key and the generator.
     """
     from ...media.marks.manifest_builder import Origin
-    from ...node.client.submitting.statement_signing import known_network
+    from ...node.settings.data_dir import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
     weights = None if source.generator is None else source.generator.digest

@@ -132,8 +132,8 @@ def open_delivery(
 ) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.statement_signing import known_network
     from ...node.client.submitting.unattended import UnattendedSubmitter
+    from ...node.settings.data_dir import known_network
 
     network = known_network(target.data_dir)
     submitter = UnattendedSubmitter(

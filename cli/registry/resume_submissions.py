@@ -95,8 +95,8 @@ async def _send_marked(
     from ...node.client.marking.manage_queued_images import deliver_backlog
     from ...node.client.marking.queue_delivery import QueueKey
     from ...node.client.submitting.key_rotation_lookup import successors
-    from ...node.client.submitting.statement_signing import known_network
     from ...node.keys.keystore import Keystore
+    from ...node.settings.data_dir import known_network
 
     names = {
         _public_key(target, name): name

@@ -14,8 +14,8 @@ from torch import Tensor, nn
 
 from ...media.anonymization.crop_geometry_and_attributes import VALUES
 from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
-from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.atomic_write import write_file
+from ...media.onnx_network import PAINTER_FILE, PROBE_FILE
 from .assemble_generator import FaceSampler
 from .networks import Probe
 

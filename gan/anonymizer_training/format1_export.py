@@ -29,9 +29,9 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     enlarged,
     to_planes,
 )
-from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.anonymization.painter import FacePainter
 from ...media.files.atomic_write import write_file
+from ...media.onnx_network import PAINTER_FILE, PROBE_FILE
 from ..data.datasets import open_dataset
 from ..errors import CheckpointError, DatasetError
 from ..faces.generation import Renderer

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from ...consensus.base.hashing import sha256, tagged_hash
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, write_card
-from ...media.dataset.label_digest import HASHES_FILE, LabelHashes
-from ...media.dataset.layout import PUBLISHED_LABELS_FILE
+from ...media.dataset.label_digest import LabelHashes
+from ...media.dataset.layout import HASHES_FILE, IMAGES, METADATA_FILE, PUBLISHED_LABELS_FILE
 from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from ...media.dataset.published_labels import PublishedLabels, RecordedFile
-from ...media.dataset.table import CLUSTER, FILE_NAME, IMAGES, METADATA_FILE, write_metadata
+from ...media.dataset.table import CLUSTER, FILE_NAME, write_metadata
 from ...media.errors import FileRejected
 from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, image_name

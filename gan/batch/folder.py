@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...consensus.image_records import Record, Records
+from ...media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
 from ...media.files.atomic_write import Durability, write_file
 from ...media.pixels.perceptual_hashing import perceptual_hashes
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage
@@ -22,7 +23,6 @@ from ...media.pixels.pixel_hashing import pixel_hash
 from ..data.datasets import Pixels
 from ..errors import BatchFolderError
 from ..faces.generation import (
-    MANIFEST_FILE,
     PNG_MEDIA_TYPE,
     ImageObject,
     describe_object,
@@ -34,10 +34,6 @@ from ..json_files import canonical_json
 from ..provenance_records import StageRecord, extend
 
 FORMAT = "facechain-batch-1"
-BATCH_FILE = "batch.json"
-RECORDS_FILE = "records.bin"
-PERCEPTUAL_FILE = "perceptual.bin"
-IMAGES = "images"
 THREADED_PIXELS = 128 * 128
 """Smaller images are encoded on one thread, because they take less time than handing them to another."""
 

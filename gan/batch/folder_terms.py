@@ -8,13 +8,13 @@ from contextlib import suppress
 from pathlib import PurePosixPath
 
 from ...consensus.audit.model_terms import CELEBA_TERMS
-from ...media.dataset.registration_file import FILE_BYTES_MAX, REGISTRATION_FILE, parse_registration
+from ...media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
+from ...media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
 from ..data.csv_tables import read_text
 from ..data.list_files import File
 from ..errors import ProducerError
 from ..json_files import DOCUMENT_BYTES_MAX
-from ..provenance_records import STAGE_FILE, StageRecord, recorded_terms
-from .folder import BATCH_FILE
+from ..provenance_records import StageRecord, recorded_terms
 
 
 def terms_in(file: File) -> str | None:

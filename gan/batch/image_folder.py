@@ -16,7 +16,14 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
-from ...media.dataset.layout import BATCH_FILE, IMAGES, METADATA_FILE, REGISTRATION_FILE, is_produced_folder
+from ...media.dataset.layout import (
+    BATCH_FILE,
+    IMAGES,
+    METADATA_FILE,
+    REGISTRATION_FILE,
+    STAGE_FILE,
+    is_produced_folder,
+)
 from ...media.dataset.table import CLUSTER
 from ...media.pixels.full_depth_frame import OPAQUE, flatten
 from ...media.pixels.open_image import GREY_16, to_rgb
@@ -28,7 +35,6 @@ from ..data.label_tables import LabelTables
 from ..data.list_files import File, list_files, one_file
 from ..data.person_folders import people_by_folder
 from ..errors import DatasetError
-from ..provenance_records import STAGE_FILE
 from .folder_guards import check_locations, check_other_file, check_stated_origin
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in

@@ -7,7 +7,8 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from ...media.dataset.table import FILE_NAME, IMAGES
+from ...media.dataset.layout import IMAGES
+from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import Durability, write_file
 from ..faces.generation import image_name
 from .image_folder import ImageFolder

@@ -20,6 +20,7 @@ from typing import IO, TYPE_CHECKING, TypeVar
 import numpy as np
 
 from ...consensus.enums_and_permissions import StageType
+from ...media.dataset.layout import CLUSTERING_FOLDER
 from ...media.errors import MarkError
 from ...media.watermark.interface import Watermarks, embed_in
 from ...media.watermark.registration_code import watermark_code
@@ -60,7 +61,6 @@ FitClusters = Callable[[ClusteringOptions, int], ClusteringOptions]
 """A function that returns the clustering options to use for a given number of images."""
 
 NO_FILTER = "none"
-CLUSTERING_FOLDER = "clustering"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,13 +25,13 @@ from typing import Final, Generic, TypeVar
 from ...consensus.base.errors import DecodeError
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import Records
+from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE
 from ...media.errors import FileRejected, SigningError
 from ...media.files.atomic_write import Durability, write_file
 from ...media.files.locks import file_lock
 from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord
-from .folder import BATCH_FILE, IMAGES, RECORDS_FILE
 from .imagestore import ImageStore
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, unfinished_folder

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.statement import seed_commitment
+from ...media.dataset.layout import BATCH_FILE
 from ...media.files.atomic_write import Durability, sync_folder, write_file
 from ..errors import ConfigError, ProducerError
 from ..json_files import read_document
 from ..provenance_records import StageRecord
-from .folder import BATCH_FILE
 
 _UNWRITABLE: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}

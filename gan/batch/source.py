@@ -11,15 +11,15 @@ from pathlib import Path
 from typing import Self
 
 from ...consensus.audit.model_terms import joined_terms
+from ...media.dataset.layout import BATCH_FILE, STAGE_FILE
 from ...media.marks.generator_model import Model
 from ..errors import ConfigError, ProducerError
 from ..faces.generation import AnyGenerator, draws_portraits
 from ..faces.load_generator import find_built_in
 from ..faces.training_framing import training_crop, training_digest
 from ..json_files import read_document
-from ..provenance_records import STAGE_FILE, StageRecord, terms_of, training_record
+from ..provenance_records import StageRecord, terms_of, training_record
 from .build_release_filter import RecognizerFiles, ReferenceFaces
-from .folder import BATCH_FILE
 from .image_folder import ImageFolder
 from .provenance import declare_model
 

@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
 
+from ...media.dataset.layout import MANIFEST_FILE
 from ...media.files.atomic_write import write_file
 from ...media.files.locks import file_lock
 from ..errors import BatchFolderError, ProducerError
-from ..faces.generation import MANIFEST_FILE
 from ..faces.load_generator import file_digest
 from ..json_files import canonical_json, read_document
 from .description import BatchDescription

@@ -22,8 +22,8 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     to_planes,
 )
 from ...media.anonymization.detection.yunet import open_detector
-from ...media.anonymization.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 from ...media.anonymization.painter import SHIPPED_MODEL
+from ...media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 from ..data.datasets import Pixels
 from ..data.face_framing import FaceFraming, fixed_placement
 from ..recognition.main_face import find_main_face

@@ -13,6 +13,16 @@ from typing import Protocol
 import numpy as np
 from PIL import Image
 
+from ...media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE as DESCRIPTIONS_FILE
+from ...media.dataset.layout import CLUSTER_LABELS_FILE as LABELS_FILE
+from ...media.dataset.layout import (
+    CLUSTERS_FILE,
+    COMPOSITION_FILE,
+    HISTOGRAM_FILE,
+    MEDOIDS_FILE,
+    SCATTER_FILE,
+    UMAP_FILE,
+)
 from ...media.files.atomic_write import write_atomically
 from ...media.files.spreadsheet_cells import without_formula
 from ...media.system.install_hints import install_hint
@@ -26,14 +36,6 @@ from .clustering import WITHHELD, Clustering
 from .descriptions import CATEGORIES, describe_clusters
 from .feature_space import Floats
 
-CLUSTERS_FILE = "clusters.safetensors"
-LABELS_FILE = "clusters.csv"
-SCATTER_FILE = "clusters-pca.png"
-UMAP_FILE = "clusters-umap.png"
-HISTOGRAM_FILE = "cluster-sizes.png"
-MEDOIDS_FILE = "cluster-medoids.png"
-DESCRIPTIONS_FILE = "cluster-descriptions.csv"
-COMPOSITION_FILE = "cluster-descriptions.png"
 WITHHELD_NAME = "withheld"
 SCATTER_POINTS_MAX = 20_000
 UMAP_NEIGHBOURS = 15

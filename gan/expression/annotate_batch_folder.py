@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from ...media.dataset.layout import EXPRESSIONS_FILE
 from ..device import Device
 from ..errors import DatasetError
 from .checkpoints import LoadedClassifier
 from .dataset import LabelledFaces
 from .inference import predict
 from .inference_inputs import batch_file_hashes, open_images
-from .predictions_file import EXPRESSIONS_FILE, ExpressionTable, make_table, read_table, write_table
+from .predictions_file import ExpressionTable, make_table, read_table, write_table
 
 
 def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> ExpressionTable:

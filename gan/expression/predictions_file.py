@@ -22,7 +22,6 @@ from ..json_files import canonical_json
 from .classes import CLASSES
 
 FORMAT: Final = "facechain-expressions-1"
-EXPRESSIONS_FILE: Final = "expressions.jsonl"
 MAX_LINE_BYTES: Final = 8192
 DECIMALS: Final = 4
 SUM_TOLERANCE: Final = 0.001

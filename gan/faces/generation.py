@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from ...consensus.latent_vectors import MAX_INDEX
+from ...media.dataset.layout import MANIFEST_FILE
 from ...media.dataset.people import portrait_columns
 from ...media.dataset.table import FILE_NAME, write_metadata
 from ...media.files.atomic_write import write_atomically
@@ -33,7 +34,6 @@ from ..json_files import canonical_json
 from ..model.latents import latent_batch
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
-from .output_folder import MANIFEST_FILE as MANIFEST_FILE  # noqa: PLC0414 - released under this path
 from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - same
 from .output_folder import clear_output_folder
 from .portrait_options import PortraitOptions, portrait_codes

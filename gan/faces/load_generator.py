@@ -16,9 +16,10 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_NAME_BYTES
+from ...media.dataset.layout import STAGE_FILE
 from ..errors import CheckpointError
 from ..json_files import DOCUMENT_BYTES_MAX
-from ..provenance_records import STAGE_FILE, StageRecord, make_details, make_record, read_stages, write_stages
+from ..provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
 from .onnx_generator import EXPORT_HINT, METADATA_KEY, ONNX_FILE, load_onnx_generator
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
+from ...media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
 from ...media.system.gpus import is_gpu_expected
 from ...media.system.resources import resident_bytes
 from ..data.datasets import HALF_RANGE, Pixels

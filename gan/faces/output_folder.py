@@ -14,16 +14,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from ...media.dataset.layout import MANIFEST_FILE, METADATA_FILE, STAGE_FILE
 from ...media.dataset.people import PERSON, PERSON_ID
-from ...media.dataset.table import FILE_NAME, METADATA_FILE
+from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import write_file
 from ...media.portraits.options import ATTRIBUTES
 from ..errors import ConfigError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import FORMAT as STAGES_FORMAT
-from ..provenance_records import STAGE_FILE
 
-MANIFEST_FILE: Final = "manifest.json"
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 HASHES_FIELD: Final = "written_sha256"
 

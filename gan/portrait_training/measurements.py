@@ -29,9 +29,9 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     read_estimates,
     to_planes,
 )
-from ...media.anonymization.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 from ...media.anonymization.painter import SHIPPED_MODEL
 from ...media.anonymization.skin_tone import measure_tone
+from ...media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 from ..data.datasets import Pixels
 from ..data.fairface import Network, fills_image, find_landmarks
 

@@ -18,6 +18,7 @@ import torch
 
 from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
 from ...consensus.enums_and_permissions import StageType
+from ...media.dataset.layout import STAGE_FILE
 from ...media.system.install_hints import install_hint
 from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
 from ..data.dataset_comparison import describe_split_fault
@@ -39,7 +40,7 @@ from ..model.checkpoints import (
 from ..model.config import Family
 from ..model.networks import make_discriminator
 from ..portrait_training.labels import LABELS_FILE, read_labels
-from ..provenance_records import STAGE_FILE, StageRecord, find_label, make_record, read_stages, write_stages
+from ..provenance_records import StageRecord, find_label, make_record, read_stages, write_stages
 from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
 from ..training.train_generator import DATASET_FILE
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate

@@ -18,7 +18,7 @@ import numpy as np
 
 from ...media.anonymization.alignment import Array, Placement
 from ...media.anonymization.crop_geometry_and_attributes import Floats, to_planes
-from ...media.anonymization.onnx_network import OnnxNetwork
+from ...media.onnx_network import OnnxNetwork
 from ..data.datasets import Pixels
 from ..errors import ConfigError
 from .similarity import unit_rows

@@ -15,12 +15,11 @@ import numpy as np
 from PIL import Image
 
 from ...consensus.image_records import NO_CLUSTER, Record, Records
-from ..batch.folder import IMAGES, RECORDS_FILE
+from ...media.dataset.layout import EXPRESSIONS_FILE, IMAGES, RECORDS_FILE
 from ..data.datasets import Pixels
 from ..errors import ReportError
 from ..expression.annotate_batch_folder import read_annotation
 from ..expression.distribution import Distribution, distribution
-from ..expression.predictions_file import EXPRESSIONS_FILE
 from ..faces.contact_sheets import RegisteredFace, contact_sheet
 from ..faces.generation import image_name
 from ..json_files import DOCUMENT_BYTES_MAX, PNG_BYTES_MAX, read_bounded

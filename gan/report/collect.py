@@ -9,9 +9,14 @@ from pathlib import Path
 from typing import Any
 
 from ...consensus.enums_and_permissions import StageType
-from ..batch.folder import BATCH_FILE
-from ..batch.produce import CLUSTERING_FOLDER
-from ..clusters.files import HISTOGRAM_FILE, MEDOIDS_FILE, SCATTER_FILE
+from ...media.dataset.layout import (
+    BATCH_FILE,
+    CLUSTERING_FOLDER,
+    HISTOGRAM_FILE,
+    MEDOIDS_FILE,
+    SCATTER_FILE,
+    STAGE_FILE,
+)
 from ..data.datasets import Pixels
 from ..errors import ReportError
 from ..expression.distribution import Distribution
@@ -20,7 +25,7 @@ from ..json_files import PNG_BYTES_MAX, read_bounded, read_document
 from ..metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from ..metrics.evaluate import REPORT_FILE, ROC_FILE
 from ..model.checkpoints import GENERATOR_FILE
-from ..provenance_records import STAGE_FILE, StageRecord, read_stages
+from ..provenance_records import StageRecord, read_stages
 from ..training.train_generator import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
 from .batch_sections import (
     SubmittedPart,

@@ -19,10 +19,11 @@ from typing import Any, Final
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import RECORD_BYTES, Records
 from ...consensus.statement import group_id
+from ...media.dataset.layout import STAGE_FILE
 from ..errors import ReportError
 from ..metrics.evaluate import REPORT_FILE
 from ..model.checkpoints import GENERATOR_FILE
-from ..provenance_records import STAGE_FILE, StageRecord
+from ..provenance_records import StageRecord
 
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
 """The discriminator metrics for which an evaluation must give a confidence interval.

@@ -15,6 +15,7 @@ from pathlib import Path
 import torch
 
 from ...consensus.enums_and_permissions import StageType
+from ...media.dataset.layout import STAGE_FILE
 from ..errors import ConfigError, PrivacyError
 from ..faces.load_generator import BUILT_IN, DEFAULT_GENERATOR
 from ..faces.onnx_generator import ONNX_FILE
@@ -29,7 +30,7 @@ from ..model.checkpoints import (
 )
 from ..model.config import TrainingConfig, differences, hash_of_parts
 from ..model.portrait_file import load_portrait_weights
-from ..provenance_records import STAGE_FILE, read_stages
+from ..provenance_records import read_stages
 
 EMBEDDED = "embedded"
 DATASET_FILE = "dataset.json"

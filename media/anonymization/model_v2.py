@@ -13,6 +13,7 @@ from typing import Final
 import cv2
 import numpy as np
 
+from ..onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
 from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .crop_geometry_and_attributes import (
     AGE,
@@ -37,7 +38,6 @@ from .crop_geometry_and_attributes import (
     to_planes,
 )
 from .draw_hair_and_background import draw_backdrop
-from .onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
 from .skin_tone import measure_tone
 
 FORMAT_FILE: Final = "model.json"

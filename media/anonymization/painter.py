@@ -19,11 +19,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ..errors import ConfigError
+from ..onnx_network import MODEL_HINT, read_model_file
 from .background_fill import padded_without_face
 from .crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from .model_v1 import BACKDROPS_FILE, ModelV1
 from .model_v2 import FORMAT_FILE, ModelV2
-from .onnx_network import MODEL_HINT, read_model_file
 
 SHIPPED_MODEL: Final = Path(__file__).with_name("model")
 

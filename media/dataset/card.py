@@ -22,12 +22,12 @@ from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
 from .built_in_models import VARIETIES, ModelFacts, facts_of
 from .croissant import Description, write_croissant
+from .layout import CARD_FILE, IMAGES, METADATA_FILE
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
-from .table import FILE_NAME, IMAGES, METADATA_FILE, read_text
+from .table import FILE_NAME, read_text
 from .table_summary import TableSummary, summarize_table
 
-CARD_FILE: Final = "README.md"
 CARD_BYTES_MAX: Final = 2**23
 PORTRAITS_TERMS: Final = (
     "CC BY 4.0: commercial use is allowed, with credit to FairFace (Kärkkäinen and Joo 2021)"

@@ -17,10 +17,10 @@ from typing import Final, Self
 from ...consensus.base.hashing import sha256
 from ...consensus.payloads import MAX_VALUE_BYTES
 from ..errors import FileRejected
+from .layout import HASHES_FILE
 from .published_labels import HASH_DETAIL, SIZE_DETAIL
 from .table import image_stem
 
-HASHES_FILE: Final = "label-hashes.json"
 FORMAT: Final = "facechain-label-hashes-1"
 DIGEST_DETAIL: Final = "labels_sha256"
 COLUMNS_DETAIL: Final = "label_columns"

@@ -13,9 +13,9 @@ from typing import Final
 from ...consensus.base.hashing import HASH_BYTES
 from ..errors import FileRejected
 from ..files.atomic_write import write_file
+from .layout import REGISTRATION_FILE
 from .table import read_text
 
-REGISTRATION_FILE: Final = "registration.json"
 FORMAT: Final = "facechain-registration-1"
 FILE_BYTES_MAX: Final = 2**23
 

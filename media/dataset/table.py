@@ -12,9 +12,8 @@ from ..files.atomic_write import staged
 from ..files.bounded_read import read_file
 from ..files.text_decoding import decode_text, unreadable_byte
 from ..formats.identification import IMAGE_SUFFIXES
+from .layout import IMAGES, METADATA_FILE
 
-IMAGES: Final = "images"
-METADATA_FILE: Final = "metadata.jsonl"
 FILE_NAME: Final = "file_name"
 """The column with an image's path, relative to the table."""
 CLUSTER: Final = "cluster"

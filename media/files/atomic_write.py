@@ -113,3 +113,9 @@ def _errors_naming(path: Path) -> Iterator[None]:
         if is_temporary(str(error.filename)):
             raise OSError(error.errno, error.strerror, str(path)) from error
         raise
+
+
+def write_durably(path: Path, content: bytes) -> None:
+    """Write an owner-only file atomically and sync it, creating its folder if needed."""
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_file(path, content, mode=0o600, durability=Durability.NAME)

@@ -108,7 +108,7 @@ def test_image_that_cannot_be_tried_stays_a_claim(node, capsys, claims, why):
 def test_missing_onnx_runtime_is_named(node, capsys, monkeypatch):
     (face,) = register(node, BATCH, 1).files
     load_portraits.cache_clear()
-    monkeypatch.setattr("facechain.media.anonymization.onnx_network._SESSIONS", {})
+    monkeypatch.setattr("facechain.media.onnx_network._SESSIONS", {})
     monkeypatch.setitem(sys.modules, "onnxruntime", None)
     assert "Not proven: ONNX Runtime is not installed" in said(capsys, "audit", face)
     assert failure(capsys, "audit", str(face), "--regenerate")[0] == 5

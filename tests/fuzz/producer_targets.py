@@ -11,7 +11,8 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.errors import ConfigError, StageError
 from facechain.gan.model.config import from_json, to_json
 from facechain.gan.model.presets import find_preset
-from facechain.gan.provenance_records import STAGE_FILE, StageRecord, read_stages, write_stages
+from facechain.gan.provenance_records import StageRecord, read_stages, write_stages
+from facechain.media.dataset.layout import STAGE_FILE
 
 from .target import Form, Target, check_again
 

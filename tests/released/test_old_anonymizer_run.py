@@ -18,7 +18,7 @@ from facechain.gan.anonymizer_training.train_and_export import train_anonymizer
 from facechain.gan.errors import CheckpointError
 from facechain.media.anonymization import FacePainter
 from facechain.media.anonymization.model_v1 import painter_inputs
-from facechain.media.anonymization.onnx_network import OnnxNetwork
+from facechain.media.onnx_network import OnnxNetwork
 from released.records import RELEASES, read_record
 from support.faces import made_faces, png
 

@@ -16,9 +16,9 @@ import platformdirs
 from ...errors import ConfigError, MissingPackageError
 from ...files.atomic_write import write_file
 from ...files.hub_download import download_once
+from ...onnx_network import OnnxNetwork
 from ...system.install_hints import install_hint
 from ..alignment import Array
-from ..onnx_network import OnnxNetwork
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity
 

@@ -15,11 +15,11 @@ from typing import Final
 import cv2
 
 from ....consensus.base.exit_codes import ReportedError
+from ...onnx_network import OnnxNetwork
 from ...system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
 from ...workers.python_process import worker_program
 from ...workers.worker_pool import WorkerPool, WorkerStartError, serve
 from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, draw_photograph
-from ..onnx_network import OnnxNetwork
 
 PROGRAM: Final = worker_program(__name__)
 

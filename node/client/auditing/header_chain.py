@@ -150,7 +150,7 @@ async def sync_headers(
 
     `trusted` is the required network id, if any. `progress` is called with the height reached.
     """
-    from ..submitting.outbox import write_durably
+    from ....media.files.atomic_write import write_durably
 
     if path.exists():
         chain = read_headers(path, trusted)

@@ -14,9 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ....media.files.atomic_write import write_durably
+from ...settings.data_dir import known_network
 from ..base.errors import ClientError, UsageError
-from ..submitting.outbox import write_durably
-from ..submitting.statement_signing import known_network
 
 if TYPE_CHECKING:
     from ....consensus.audit.checkpoint_chain import CheckpointLink, SeenLink

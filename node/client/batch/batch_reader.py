@@ -18,7 +18,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
-from ....media.dataset.layout import find_batches
+from ....media.dataset import layout
+from ....media.dataset.layout import (
+    BATCH_FILE,
+    MANIFEST_FILE,
+    PERCEPTUAL_FILE,
+    RECORDS_FILE,
+    STAGE_FILE,
+    find_batches,
+)
 from ....media.files.file_sources import Source, SubSource
 from ....media.watermark.registration_code import NUMBERING_FILE
 from .batch_fields import BatchFields
@@ -37,13 +45,8 @@ if TYPE_CHECKING:
 
 FORMAT: Final = "facechain-batch-1"
 STAGES_FORMAT: Final = "facechain-stages-1"
-BATCH_FILE: Final = "batch.json"
-MANIFEST_FILE: Final = "manifest.json"
-RECORDS_FILE: Final = "records.bin"
-PERCEPTUAL_FILE: Final = "perceptual.bin"
-STAGE_FILE: Final = "stage.json"
-IMAGES: Final = "images/"
-SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, "metadata.jsonl"})
+IMAGES: Final = f"{layout.IMAGES}/"
+SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, layout.METADATA_FILE})
 """Metadata files that `facechain generate` and `facechain mark` write next to their images."""
 
 MANIFEST_BYTES_MAX: Final = 2**28

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from ....consensus.audit.model_terms import has_declared_origin, registered_terms
 from ....media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, add_registration, write_card
-from ....media.dataset.layout import is_produced_folder
+from ....media.dataset.layout import IMAGES, is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
-from ....media.dataset.table import CLUSTER, FILE_NAME, IMAGES, image_stem, read_metadata, write_metadata
+from ....media.dataset.table import CLUSTER, FILE_NAME, image_stem, read_metadata, write_metadata
 from ....media.files.file_names import is_litter
 from ....media.files.temporary import is_temporary
 from ..auditing.batch_labels import ChainLabels

@@ -14,10 +14,11 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from ....media.files.atomic_write import write_durably
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError
 from ..submitting.key_rotation_lookup import predecessors
-from ..submitting.outbox import HASH_BYTES, Outbox, write_durably
+from ..submitting.outbox import HASH_BYTES, Outbox
 from ..submitting.pending_erasures import PendingErasures
 from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
 

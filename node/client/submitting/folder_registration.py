@@ -11,15 +11,14 @@ from typing import TYPE_CHECKING
 from ....consensus.base.hashing import sha256
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.card import add_registration
+from ....media.dataset.layout import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, REGISTRATION_FILE
 from ....media.dataset.registration_file import (
     FORMAT,
-    REGISTRATION_FILE,
     FolderRegistration,
     read_registration,
     write_registration,
 )
 from ....media.errors import FileRejected
-from ..batch.batch_reader import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE
 
 if TYPE_CHECKING:
     from .batch_splitting_and_receipts import SubmissionReceipt

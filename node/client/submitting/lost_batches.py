@@ -14,11 +14,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
+from ....media.files.atomic_write import write_durably
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.responses import Fields
 from .file_upload import removed_files
-from .outbox import write_durably
 from .statement_signing import status_if_held
 from .withdrawal_targets import is_administrator
 

@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.files.atomic_write import Durability, sync_folder, write_file
+from ....media.files.atomic_write import sync_folder, write_durably
 from ....media.files.locks import file_lock
 from ....media.files.temporary import temporary_folder
 from ..base.errors import CheckFailedError, RefusedError
@@ -444,12 +444,6 @@ class OutboxBatch:
                     f"another process is working on batch {self.path.name}", advice="wait for it to finish"
                 ) from error
             yield
-
-
-def write_durably(path: Path, content: bytes) -> None:
-    """Write an owner-only file atomically and sync it, creating its folder if needed."""
-    path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-    write_file(path, content, mode=0o600, durability=Durability.NAME)
 
 
 def _encode(content: dict[str, Any]) -> bytes:

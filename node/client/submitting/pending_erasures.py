@@ -18,8 +18,9 @@ from typing import TYPE_CHECKING
 
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure
+from ....media.files.atomic_write import write_durably
 from ..base.asyncio_bridge import in_thread
-from .outbox import HASH_BYTES, write_durably
+from .outbox import HASH_BYTES
 from .statement_signing import Author, status_if_held
 
 if TYPE_CHECKING:

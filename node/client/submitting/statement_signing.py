@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from ....consensus.enums_and_permissions import Kind
     from ....consensus.payloads import AnyPayload
     from ....consensus.statement import BatchHeader, Statement
-    from ...settings.data_dir import DataDir
     from ..base.low_level_client import NodeApi
     from ..base.responses import NodeStatus, StatementStatus
 
@@ -92,13 +91,3 @@ async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus
             got=f"{status.network_id.hex()} ({status.name})",
         )
     return status
-
-
-def known_network(data_dir: DataDir) -> bytes | None:
-    """Return the network id from the data directory's genesis file, or None if there is no such file."""
-    from ...settings.genesis_file import read_genesis
-
-    try:
-        return read_genesis(data_dir.genesis_file).network_id
-    except FileNotFoundError:
-        return None

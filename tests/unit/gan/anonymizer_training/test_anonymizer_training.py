@@ -45,8 +45,8 @@ from facechain.media.anonymization.crop_geometry_and_attributes import (
     rounded,
 )
 from facechain.media.anonymization.model_v2 import CODE
-from facechain.media.anonymization.onnx_network import PAINTER_FILE, OnnxNetwork
 from facechain.media.anonymization.painter import FacePainter
+from facechain.media.onnx_network import PAINTER_FILE, OnnxNetwork
 from support.commands import failure, output
 from support.photographs import YUNET, needs_yunet
 

@@ -11,7 +11,7 @@ from facechain.gan.model.portrait_file import load_portrait_weights
 from facechain.gan.portrait_training.codes import random_codes
 from facechain.gan.portrait_training.exact_graph import EXACT_MAX, ExactGraph
 from facechain.gan.portrait_training.export import export_portraits, narrowed
-from facechain.media.anonymization.onnx_network import OnnxNetwork
+from facechain.media.onnx_network import OnnxNetwork
 from support.portrait_training import SMALL
 
 CODES = random_codes(3, np.random.default_rng(5))

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.media.anonymization.onnx_network import runtime_version
 from facechain.media.errors import MissingPackageError
+from facechain.media.onnx_network import runtime_version
 from facechain.media.system.install_hints import install_hint
 from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_onnx_runtime, examine_opencv
 

@@ -18,17 +18,17 @@ from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import Any, ClassVar, Final
 from weakref import WeakValueDictionary
 
 import numpy as np
+from numpy.typing import NDArray
 
-from ..errors import ConfigError, MissingPackageError
-from ..system.gpus import has_cuda_driver
-from ..system.install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_hint
+from .errors import ConfigError, MissingPackageError
+from .system.gpus import has_cuda_driver
+from .system.install_hints import ONNX_RUNTIME_GPU, installed_onnx_runtimes, onnx_runtime_repair_hint
 
-if TYPE_CHECKING:  # that module loads OpenCV, which an audit does not need
-    from .crop_geometry_and_attributes import Floats
+Floats = NDArray[np.float32]
 
 PROBE_FILE: Final = "probe.onnx"
 PAINTER_FILE: Final = "painter.onnx"

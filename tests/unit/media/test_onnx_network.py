@@ -7,7 +7,7 @@ import sys
 import numpy as np
 import pytest
 
-from facechain.media.anonymization.onnx_network import OnnxNetwork
+from facechain.media.onnx_network import OnnxNetwork
 
 PAINT_AND_FORK = """
 import os, signal, sys
