@@ -273,9 +273,9 @@ def _write_sheet(
 
 
 def _face(reader: FaceReader, image: Pixels) -> Pixels:
-    """Return the image's main face at the sheet's size, or all of the image if it has none."""
+    """Return the image's main face at the sheet's size, or all of an image that has none or is a close-up."""
     face = reader.find(image)
-    if face is None:
+    if face is None or face.placement().scale * SIDE > min(image.shape[:2]):
         return np.asarray(ImageOps.pad(Image.fromarray(image), (FACE_SIDE, FACE_SIDE)))
     return face.placement().enlarged(FACE_SIDE / SIDE).cut(image, FACE_SIDE)
 
