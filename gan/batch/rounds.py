@@ -25,7 +25,7 @@ from typing import Final, Generic, TypeVar
 from ...consensus.base.errors import DecodeError
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import Records
-from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE
+from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
 from ...media.errors import FileRejected, SigningError
 from ...media.files.atomic_write import Durability, write_file
 from ...media.files.locks import file_lock
@@ -37,7 +37,7 @@ from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, unfinished_folder
 
 FORMAT: Final = "facechain-rounds-1"
-STATE_FILE: Final = "rounds.json"
+STATE_FILE: Final = ROUNDS_FILE
 LOCK_FILE: Final = ".lock"
 DELETING_FOLDER: Final = ".deleting"
 RETRY_SECONDS_MIN: Final = 1.0

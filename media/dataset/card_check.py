@@ -7,10 +7,11 @@ replace. Without patterns, it chooses among all visible files by their names. A 
 from __future__ import annotations
 
 import fnmatch
+import json
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from ..errors import FileRejected
@@ -19,15 +20,16 @@ from ..files.file_sources import LEADS_OUT
 from ..files.image_finder import join_names
 from . import layout
 from .card import CARD_BYTES_MAX, license_of
+from .card_features import check_features
+from .columnar_files import ColumnarFile
 from .croissant import FILE_BYTES_MAX, read_sources
-from .label_tables import TABLE_SUFFIXES, sidecar_names
+from .label_tables import LOADER_TABLES, TABLE_SUFFIXES, sidecar_names
 from .reader import Contents, outer_file
 
 HEADER_CHARACTERS_MAX: Final = 2**18
 """Limit of a card's header. That of a data set with a thousand classes has 30,000 characters."""
 
 _ALIASES_MAX: Final = 16
-_SETTINGS_FILE: Final = ".huggingface.yaml"
 _OLD_FEATURES_FILE: Final = "dataset_infos.json"
 _HEADER: Final = re.compile(r"\s*---\n(.*?)\n---[ \t]*(\n|$)", re.DOTALL)
 _HARMLESS_KEYS: Final = frozenset(
@@ -48,22 +50,18 @@ _HARMLESS_KEYS: Final = frozenset(
 _LOADED_TEXT: Final = (*TABLE_SUFFIXES, ".json", ".txt", ".xml")
 _OWN_TEXTS: Final = frozenset(
     {
-        *(
-            layout.CARD_FILE,
-            layout.BATCH_FILE,
-            layout.MANIFEST_FILE,
-            layout.REGISTRATION_FILE,
-            layout.CROISSANT_FILE,
-        ),
-        *(
-            layout.HASHES_FILE,
-            layout.PUBLISHED_LABELS_FILE,
-            layout.EXPRESSIONS_FILE,
-            layout.CLUSTER_LABELS_FILE,
-            layout.CLUSTER_DESCRIPTIONS_FILE,
-        ),
+        *(layout.CARD_FILE, layout.BATCH_FILE, layout.MANIFEST_FILE, layout.REGISTRATION_FILE),
+        *(layout.CROISSANT_FILE, layout.HASHES_FILE, layout.PUBLISHED_LABELS_FILE, layout.EXPRESSIONS_FILE),
+        *(layout.STAGE_FILE, layout.ROUNDS_FILE),
+        f"{layout.CLUSTERING_FOLDER}/{layout.CLUSTER_LABELS_FILE}",
+        f"{layout.CLUSTERING_FOLDER}/{layout.CLUSTER_DESCRIPTIONS_FILE}",
     }
 )
+_SAVED_FEATURES_FILE: Final = "dataset_info.json"
+_SAVED_FILES: Final = frozenset({_SAVED_FEATURES_FILE, "state.json", "dataset_dict.json"})
+"""What `save_to_disk` writes beside its Arrow files."""
+_TEXTS_PASSED_OVER: Final = 20
+"""`datasets` chooses its loader by the most frequent suffix among the first 200 files. Fewer texts than this lose."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,18 +76,65 @@ class CardCheck:
     """The text files that `datasets` might load instead of the images, because no card tells it what to load."""
 
 
-def check_card(contents: Contents, terms: Collection[str | None]) -> CardCheck:
-    """Check the card of contents whose images have been read. `terms` has the registered terms of those images."""
+@dataclass(slots=True, kw_only=True)
+class Listing:
+    """The files that a loader can find, which are the outermost ones, by what an audit knows about them."""
+
+    names: set[str] = field(default_factory=set)
+    images: set[str] = field(default_factory=set)
+    tables: set[str] = field(default_factory=set)
+    texts: set[str] = field(default_factory=set)
+    own: set[str] = field(default_factory=set)
+    unknown: set[str] = field(default_factory=set)
+    label_columns: set[str] = field(default_factory=set)
+    columnar: list[ColumnarFile] = field(default_factory=list)
+
+    def add(self, contents: Contents, prefix: str = "") -> None:
+        """Add contents whose images have been read, and which are in the subfolder `prefix`."""
+
+        def paths(*names: str) -> set[str]:
+            return {prefix + outer_file(name) for name in names}
+
+        unknown = paths(*contents.not_checked, *contents.charts)
+        self.unknown |= unknown
+        self.names |= paths(*contents.names, *contents.not_checked) - {
+            prefix + name for name in contents.litter
+        }
+        self.images |= paths(*contents.images, *contents.hidden_images, *contents.columnar) - unknown
+        self.tables |= {prefix + table.name for table in contents.tables.tables} - unknown
+        self.texts |= {prefix + name for name in contents.texts} & self.names - unknown
+        self.own |= {prefix + name for name in (*contents.own_files, *_OWN_TEXTS)} - unknown
+        self.columnar += contents.columnar.values()
+        for table in contents.tables.tables:
+            self.label_columns.update(table.columns)
+        for file in contents.columnar.values():
+            self.label_columns |= file.label_columns
+
+
+def check_card(
+    contents: Contents, terms: Collection[str | None], listing: Listing | None = None
+) -> CardCheck:
+    """Check the card of contents whose images have been read.
+
+    Args:
+        contents: the files.
+        terms: the registered terms of the images.
+        listing: the files of the batch folders among these contents, into which the card can lead too.
+    """
     header: dict[Any, Any] = {}
+    listing = listing or Listing()
+    listing.add(contents)
     try:
-        for name in (layout.CARD_FILE, _SETTINGS_FILE):
+        for name in (layout.CARD_FILE, layout.SETTINGS_FILE):
             header |= _read_settings(contents, name)
-        files = _Files(
-            contents, has_features="dataset_info" in header or _OLD_FEATURES_FILE in contents.names
-        )
+        has_features = "dataset_info" in header or _OLD_FEATURES_FILE in contents.names
+        files = _Files(contents, listing, has_features=has_features)
         configs = [dict(config) for config in header.get("configs") or ()]
-        problems = tuple(dict.fromkeys(problem for config in configs for problem in files.check(config)))
-    except (TypeError, ValueError, KeyError, RecursionError) as error:
+        found = [problem for config in configs for problem in files.check(config)]
+        for features in _declared_features(contents, [header.get("dataset_info"), configs]):
+            found += check_features(features, listing.label_columns, listing.columnar)
+        problems = tuple(dict.fromkeys(found))
+    except (TypeError, ValueError, LookupError, AttributeError, RecursionError) as error:
         return CardCheck(
             problems=(f"the card's header cannot be read, so it may lead anywhere ({error!s:.200})",)
         )
@@ -105,8 +150,21 @@ def check_card(contents: Contents, terms: Collection[str | None]) -> CardCheck:
     return CardCheck(
         problems=problems,
         changed_terms=_changed_terms(header, terms),
-        loaded_anyway=() if is_guided and not has_mark else files.loaded_texts(),
+        loaded_anyway=() if is_guided and not has_mark else files.loaded_texts(has_header=not has_mark),
     )
+
+
+def _declared_features(contents: Contents, sections: list[Any]) -> Iterator[Any]:
+    """Yield the features in sections of the header, and in the JSON files in which `datasets` also looks for them."""
+    for name in contents.texts:
+        if name == _OLD_FEATURES_FILE or (
+            contents.columnar and posixpath.basename(name) == _SAVED_FEATURES_FILE
+        ):
+            content = json.loads(contents.read_text(name, CARD_BYTES_MAX) or "")
+            sections = [*sections, list(content.values()) if name == _OLD_FEATURES_FILE else content]
+    for section in filter(None, sections):
+        items = section if isinstance(section, list) else [section]
+        yield from filter(None, (item.get("features") for item in items))
 
 
 def _read_settings(contents: Contents, name: str) -> dict[Any, Any]:
@@ -136,18 +194,13 @@ def _read_settings(contents: Contents, name: str) -> dict[Any, Any]:
 
 
 class _Files:
-    """The files that a loader can find, which are the outermost ones, and which of them were checked."""
+    """Follows the patterns of a card through the files of a data set."""
 
-    def __init__(self, contents: Contents, *, has_features: bool) -> None:
+    def __init__(self, contents: Contents, listing: Listing, *, has_features: bool) -> None:
         self._contents = contents
+        self._listing = listing
         self._has_features = has_features
-        images = (*contents.images, *contents.hidden_images, *contents.columnar)
-        self._unknown = {outer_file(name) for name in (*contents.not_checked, *contents.charts)}
-        self._images = {outer_file(name) for name in images} - self._unknown
-        self._tables = {table.name for table in contents.tables.tables} - self._unknown
-        self._all = {outer_file(name) for name in (*contents.names, *contents.not_checked)} - set(
-            contents.litter
-        )
+        self._checked = listing.images | listing.tables
 
     def check(self, config: Mapping[Any, Any]) -> Iterator[str]:
         """Yield what is wrong with one configuration of the header."""
@@ -165,11 +218,19 @@ class _Files:
             yield f"the card leads `datasets` out of the data set, to {join_names(outside)}"
             return
         found = {name for pattern in patterns for name in self._matches(pattern)}
-        others = found - self._images - self._tables
-        if not found.isdisjoint(self._images):  # an image loader passes over these
-            others -= {name for name in others - self._unknown if posixpath.basename(name) in _OWN_TEXTS}
-        elif found and self._images and (has_features or self._has_features):
+        listing, others = self._listing, found - self._checked
+        images = len(found & listing.images)
+        texts = {
+            name
+            for name in found & (listing.texts | listing.tables)
+            if posixpath.basename(name) not in LOADER_TABLES
+        }
+        if len(texts) < min(images, _TEXTS_PASSED_OVER):  # the image loader is chosen, and passes over these
+            others -= texts | listing.own
+        elif found and listing.images and (has_features or self._has_features):
             yield "the card lets `datasets` take images from the cells of a table"
+        elif images:
+            others -= listing.own
         if others:
             yield f"the card leads `datasets` to files that were not checked: {join_names(sorted(others))}"
 
@@ -191,9 +252,9 @@ class _Files:
         found = {
             file
             for pattern in patterns
-            for file in (*fnmatch.filter(self._all, pattern), *self._matches(pattern))
+            for file in (*fnmatch.filter(self._listing.names, pattern), *self._matches(pattern))
         }
-        if others := found - self._images - self._tables:
+        if others := found - self._checked:
             yield f"{name} leads a loader to files that were not checked: {join_names(sorted(others))}"
 
     def _matches(self, pattern: str) -> Iterator[str]:
@@ -201,23 +262,27 @@ class _Files:
         whole, sees_hidden = _compile(parts), any(part.startswith(".") for part in parts)
         # An unknown file may be a link to a folder, through which the rest of the pattern leads.
         starts = [_compile(parts[:count]) for count in range(1, len(parts)) if parts[count - 1] != "**"]
-        for name in self._all:
+        for name in self._listing.names:
             is_match = whole.fullmatch(name) or (
-                name in self._unknown and any(item.fullmatch(name) for item in starts)
+                name in self._listing.unknown and any(item.fullmatch(name) for item in starts)
             )
             if is_match and (sees_hidden or not is_system_file(name)):
                 yield name
 
-    def loaded_texts(self) -> tuple[str, ...]:
-        """Return the visible text files that are data for `datasets`, and that are no checked tables."""
-        names = self._all.intersection(self._contents.texts) - self._tables
+    def loaded_texts(self, *, has_header: bool) -> tuple[str, ...]:
+        """Return the visible text files that are data for `datasets`, unless they were checked or are harmless."""
+        contents, listing = self._contents, self._listing
+        names = listing.texts.intersection(contents.texts)
         names = {name for name in names if name.lower().endswith(_LOADED_TEXT) and not is_system_file(name)}
-        sidecars = (
-            {sidecar for image in self._contents.images for sidecar in sidecar_names(image)}
-            if names
-            else set()
-        )
-        return tuple(sorted(name for name in names - sidecars if posixpath.basename(name) not in _OWN_TEXTS))
+        if contents.columnar:
+            names = {name for name in names if posixpath.basename(name) not in _SAVED_FILES}
+        if has_header and self._has_features:  # any cell could be declared to be an image
+            return tuple(sorted(names - {table.name for table in contents.tables.tables if table.is_loaded}))
+        names -= listing.tables | listing.own
+        sidecars = {
+            sidecar for image in (contents.images if names else ()) for sidecar in sidecar_names(image)
+        }
+        return tuple(sorted(names - sidecars))
 
 
 def _leads_out(pattern: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import IO, Any, Final
@@ -18,6 +18,7 @@ from ..files.file_sources import FILES_MAX
 from ..files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
 from ..files.zip_bomb_limits import ADVICE, NestingBudget
 from ..system.install_hints import install_hint
+from .arrow_sizes import unpacked_sizes
 from .forms import ARROW_FILE_START, PARQUET_START
 
 ROWS_AT_ONCE: Final = 16
@@ -43,26 +44,36 @@ class ColumnarFile:
     rows: int
     has_files: bool
     """Whether any column can hold bytes."""
+    label_columns: frozenset[str]
+    """The columns that cannot."""
+    classes: Mapping[str, list[object]]
+    """The names of the classes, by their column."""
 
 
 def describe_columnar(file: IO[bytes], what: str) -> ColumnarFile:
     """Count the rows of the file that messages call `what`.
 
     Raises:
-        FileRejected: the file is damaged.
+        FileRejected: the file is damaged, or is an Arrow file that would unpack to more than the limits allow.
         MissingPackageError: `pyarrow` is not installed.
     """
     with _reading(what):
         if (parquet := _open_parquet(file)) is not None:
             schema, rows = parquet.schema_arrow, parquet.metadata.num_rows
         else:
+            _check_sizes(list(unpacked_sizes(file)), what, file.seek(0, os.SEEK_END))
             schema, batches = _open_arrow(file)
             rows = sum(batch.num_rows for batch in batches)
-        return ColumnarFile(rows=rows, has_files=_has_files(schema))
+        return ColumnarFile(
+            rows=rows,
+            has_files=_has_files(schema),
+            label_columns=frozenset(column.name for column in schema if not _can_hold_bytes(column.type)),
+            classes=_class_names(schema.metadata or {}),
+        )
 
 
 def read_rows(file: IO[bytes], what: str, budget: NestingBudget) -> Iterator[Row]:
-    """Yield the rows of a file, which count against `budget` like the contents of a nested archive.
+    """Yield the rows of a described file, which count against `budget` like the contents of a nested archive.
 
     Raises:
         FileRejected: the file is damaged, or exceeds a limit.
@@ -125,6 +136,12 @@ def _rows_at_once(metadata: Any, what: str, file_bytes: int) -> int:
     """Return how many rows of a Parquet file to unpack together. Refuse one that declares too much, before unpacking."""
     _check_rows(metadata.num_rows, what)
     sizes = [metadata.row_group(number).total_byte_size for number in range(metadata.num_row_groups)]
+    _check_sizes(sizes, what, file_bytes)
+    # Images hardly compress. In a file that does, every row could repeat one huge value.
+    return ROWS_AT_ONCE if sum(sizes) < ROWS_AT_ONCE * file_bytes else 1
+
+
+def _check_sizes(sizes: Sequence[int], what: str, file_bytes: int) -> None:
     if max(sizes, default=0) > MAX_NESTED_BYTES:
         raise FileRejected(
             f"{what} has a row group of more than {MAX_NESTED_BYTES:,} bytes", advice=_SPLIT_IT
@@ -132,8 +149,6 @@ def _rows_at_once(metadata: Any, what: str, file_bytes: int) -> int:
     alone = NestingBudget()
     alone.add_outer(file_bytes)
     alone.add_contents(files=0, size_bytes=sum(sizes))
-    # Images hardly compress. In a file that does, every row could repeat one huge value.
-    return ROWS_AT_ONCE if sum(sizes) < ROWS_AT_ONCE * file_bytes else 1
 
 
 def _check_rows(count: int, what: str) -> None:

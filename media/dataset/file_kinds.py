@@ -51,9 +51,11 @@ def kind_of(name: str, file: IO[bytes]) -> FileKind:
         return FileKind.OTHER_IMAGE
     if is_columnar(name, head):
         return FileKind.COLUMNAR
+    if _TEXT_IMAGE.match(head):
+        return FileKind.UNKNOWN
     if is_litter(name) and not (head.startswith((*ARCHIVE_STARTS, GZIP_START)) or is_tar(head)):
         return FileKind.LITTER
-    return FileKind.TEXT if not _TEXT_IMAGE.match(head) and _is_plain_text(file, head) else FileKind.UNKNOWN
+    return FileKind.TEXT if _is_plain_text(file, head) else FileKind.UNKNOWN
 
 
 def holds_image(text: bytes) -> bool:

@@ -12,7 +12,7 @@ import json
 import posixpath
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -37,7 +37,8 @@ FILE_COLUMNS: Final = (
 HEADING_LINES_MAX: Final = 10
 """How far down a CSV file its heading is looked for, since a title may come first."""
 
-_LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.parquet"})
+LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.parquet"})
+"""The tables that `datasets` reads together with image files."""
 _FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
 """Matches the columns whose values `datasets` opens as files."""
 
@@ -56,7 +57,7 @@ class LabelTable:
     @property
     def is_loaded(self) -> bool:
         """Whether `datasets` would open the files that the table names."""
-        return posixpath.basename(self.name) in _LOADER_TABLES
+        return posixpath.basename(self.name) in LOADER_TABLES
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +79,9 @@ class LabelRow:
 class LabelTables:
     """The rows of a data set's tables, by the image files that they name."""
 
-    def __init__(self, images: Iterable[str]) -> None:
-        """`images` has the paths of the image files."""
+    def __init__(self, images: Iterable[str], files: Container[str] = ()) -> None:
+        """`images` has the paths of the visible image files, and `files` those of all files."""
+        self._files = files
         self._images = frozenset(images)
         self._by_base_name: dict[str, str | None] | None = None
         self._rows: defaultdict[str, list[LabelRow]] = defaultdict(list)
@@ -130,7 +132,11 @@ class LabelTables:
             return
         self.tables.append(table)
         for path, row in found:
-            if (image := self._find(table, path) or self._by_name(path)) is None:
+            if _place(table, path) in self._files and _place(table, path) not in self._images:
+                # The row is about a hidden or unknown file, and says nothing about an image of the same name.
+                self.leading_out += [(table.name, path)] if table.is_loaded else []
+                self._untied[_place(table, path)].append(row)
+            elif (image := self._find(table, path) or self._by_name(path)) is None:
                 self._untied[_place(table, path)].append(row)
             else:
                 self._rows[image].append(row)
@@ -246,6 +252,8 @@ def _heading(text: io.StringIO) -> tuple[str, list[str]]:
             cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
             names = ["_".join(cell.lower().split()) for cell in cells]
             if not set(FILE_COLUMNS).isdisjoint(names):
+                if names.count(FILE_NAME) > 1:
+                    raise FileRejected(f"it has more than one column {FILE_NAME}")
                 # A second column of the same name must not hide the first.
                 return delimiter, [
                     f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)

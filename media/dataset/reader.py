@@ -29,7 +29,8 @@ from ..files.text_decoding import decode_text
 from ..files.zip_bomb_limits import NestingBudget
 from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from . import layout
-from .columnar_files import Row, describe_columnar, read_rows
+from .card import CARD_BYTES_MAX
+from .columnar_files import ColumnarFile, Row, describe_columnar, read_rows
 from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
 from .forms import is_columnar_file
 from .label_tables import TABLE_SUFFIXES, LabelRow, LabelTable, LabelTables, read_sidecar, sidecar_names
@@ -40,6 +41,7 @@ SIDECAR_BYTES_MAX: Final = 2**24
 """Size limit of the JSON file beside an image. A generator's whole workflow takes about a megabyte."""
 
 _ARCHIVE: Final = re.compile(r"(.*?\.(?:zip|tar|tar\.gz|tgz))/(.*)", re.IGNORECASE | re.DOTALL)
+_GUIDES: Final = re.compile(r"configs|dataset_info")
 _IN_TAR: Final = re.compile(r"\.(tar|tar\.gz|tgz)/", re.IGNORECASE)
 _OWN_TABLES: Final = (
     layout.EXPRESSIONS_FILE,
@@ -115,8 +117,8 @@ class Contents:
         self.hidden_images: list[str] = []
         self.other_images: list[str] = []
         """The images in formats that cannot be registered."""
-        self.columnar: dict[str, int] = {}
-        """The number of rows of each Parquet or Arrow file that can hold images."""
+        self.columnar: dict[str, ColumnarFile] = {}
+        """The Parquet and Arrow files that can hold images."""
         self.damaged: dict[str, FileRejected] = {}
         """The Parquet and Arrow files that cannot be opened."""
         self.charts: list[str] = []
@@ -130,7 +132,7 @@ class Contents:
 
     def __len__(self) -> int:
         """The number of images, if each row of a table has one."""
-        return len(self.images) + sum(self.columnar.values())
+        return len(self.images) + sum(file.rows for file in self.columnar.values())
 
     @property
     def hidden(self) -> tuple[str, ...]:
@@ -196,6 +198,8 @@ class Contents:
                 (
                     self.charts if is_chart else self.hidden_images if is_system_file(name) else self.images
                 ).append(name)
+            elif kind is FileKind.TEXT and self._is_inner_card(name):
+                self.not_checked[name] = "it tells a loader what to load from its subfolder"
             elif kind is not FileKind.UNKNOWN:
                 lists.get(kind, self.litter).append(name)
             elif self._is_own(name):
@@ -205,7 +209,7 @@ class Contents:
         return columnar
 
     def _read_tables(self, columnar: Sequence[str]) -> None:
-        self.tables = LabelTables(self.images)
+        self.tables = LabelTables(self.images, self.names)
         for name in columnar:
             self._open_columnar(name)
         for name in (*self.texts, *self.not_checked):
@@ -233,6 +237,14 @@ class Contents:
             # A link to a folder could lead to images. Pipes and broken links lead nowhere.
             may_hold_images = not is_special or (self.path / name).is_dir()
             return FileKind.IMAGE if is_visible and may_hold_images else FileKind.UNKNOWN
+
+    def _is_inner_card(self, name: str) -> bool:
+        folder, file = posixpath.split(name)
+        if not folder or file not in layout.GUIDE_FILES:
+            return False
+        return (
+            file != layout.CARD_FILE or _GUIDES.search(self.read_text(name, CARD_BYTES_MAX) or "") is not None
+        )
 
     def _is_own(self, name: str) -> bool:
         if name.endswith(".fcproof"):
@@ -262,7 +274,7 @@ class Contents:
                     self._budget.add_outer(file.seek(0, os.SEEK_END))
                 found = describe_columnar(file, what)
                 if found.has_files:
-                    self.columnar[name] = found.rows
+                    self.columnar[name] = found
                     return
                 self.tables.add(
                     LabelTable(name=name), ((row.labels, None) for row in read_rows(file, what, self._budget))

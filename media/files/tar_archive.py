@@ -10,7 +10,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Final, cast
+from typing import IO, Final, Self, cast
 
 from ..errors import FileRejected
 from ..formats.identification import MAX_FILE_BYTES
@@ -22,11 +22,29 @@ BLOCK_BYTES: Final = tarfile.BLOCKSIZE
 
 _MAGIC_AT: Final = 257
 _PIECE_BYTES: Final = 2**20
+_EXTENSIONS: Final = (
+    tarfile.GNUTYPE_LONGNAME,
+    tarfile.GNUTYPE_LONGLINK,
+    tarfile.XHDTYPE,
+    tarfile.XGLTYPE,
+    tarfile.SOLARIS_XHDTYPE,
+)
 
 
 def is_tar(head: bytes) -> bool:
     """Return whether a file that starts with the block `head` is an uncompressed tar archive."""
     return head.startswith(b"ustar", _MAGIC_AT)
+
+
+class _Header(tarfile.TarInfo):
+    """Refuses a long name or an extended header that is too large, since `tarfile` would read all of it at once."""
+
+    @classmethod
+    def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> Self:
+        header = super().frombuf(buf, encoding, errors)
+        if header.type in _EXTENSIONS and not 0 <= header.size <= _PIECE_BYTES:
+            raise tarfile.ReadError(f"a header has more than {_PIECE_BYTES:,} bytes")
+        return header
 
 
 class TarSource:
@@ -55,7 +73,7 @@ class TarSource:
         size, start = self._file.seek(0, os.SEEK_END), 0
         while start < size:
             self._file.seek(start)
-            with tarfile.open(fileobj=self._file, mode="r:") as archive:
+            with tarfile.open(fileobj=self._file, mode="r:", tarinfo=_Header) as archive:
                 while (member := archive.next()) is not None:
                     self._add(member, size)
                     archive.members.clear()  # type: ignore[attr-defined]  # it would keep every header

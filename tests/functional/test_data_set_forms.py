@@ -1,14 +1,18 @@
 """A data set gets one answer in every form, with a node and without one."""
 
 import gzip
+import json
 import os
 import shutil
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 from types import SimpleNamespace
 
+import pyarrow as pa
 import pytest
+from pyarrow import parquet
 
 from facechain.cli.main import run
 from facechain.media.dataset.table import read_metadata, write_metadata
@@ -68,6 +72,10 @@ def check(network, tmp_path, monkeypatch, capsys, data_dir):
 
     both.trust = trust
     return both
+
+
+def card(header):
+    return f"---\n{header}\n---\n".encode()
 
 
 def drop_first_person():
@@ -164,6 +172,58 @@ def test_table_above_several_batch_folders_is_checked(check, capsys):
     check(OUT, all_proofs=True, code=2)
 
 
+def test_card_above_batch_folders_is_followed_into_them(check):
+    shutil.copytree(FACES, OUT / "a")
+    written(OUT / "a/notes.json", b'{"image": "/photo.png"}')
+    for pattern, code in (("a/images/*.png", 0), ("a/notes.json", 2)):
+        written(OUT / "README.md", card(f"configs: [{{config_name: default, data_files: {pattern}}}]"))
+        check(OUT, code=code)
+
+
+def test_card_of_a_plain_folder_is_named_if_it_leads_out(check):
+    path = FORMS["renamed, with CSV"](FACES, OUT)
+    written(path / "README.md", card("configs: [{config_name: default, data_dir: ../photos}]"))
+    assert "Not checked: README.md." in check(path, offline_code=2)[0]
+
+
+def test_card_must_declare_the_features_that_its_table_has(check):
+    rows = rows_of(samples(FACES))
+    names = sorted({row["sex"] for row in rows} | {"other"})
+    table = pa.Table.from_pylist(
+        [row | {"sex": names.index(row["sex"]), "mask": "/photo.png"} for row in rows]
+    )
+    schema = {"huggingface": json.dumps({"info": {"features": {"sex": {"names": names}}}})}
+    OUT.mkdir()
+    parquet.write_table(table.replace_schema_metadata(schema), OUT / "a.parquet")
+    for column, kind, code in (
+        ("image", "image", 0),
+        ("mask", "image", 2),
+        ("sex", {"class_label": {"names": {str(at): name for at, name in enumerate(names)}}}, 0),
+        ("sex", {"class_label": {"names": names[::-1]}}, 2),
+    ):
+        features = json.dumps([{"name": column, "dtype": kind}])
+        written(OUT / "README.md", card(f"dataset_info: {{features: {features}}}"))
+        check(OUT, code=code)
+
+
+def test_two_columns_of_file_names_are_not_compared(check):
+    written(FACES / "labels.csv", b"File Name,file_name,person\nimages/00000000.png,images/00000003.png,0\n")
+    assert all("labels.csv" in text for text in check(FACES))
+
+
+@pytest.mark.parametrize("writer", [pa.ipc.new_stream, pa.ipc.new_file])
+def test_compressed_arrow_is_read_unless_it_declares_too_much(check, monkeypatch, writer):
+    def write(table):
+        with writer("a.arrow", table.schema, options=pa.ipc.IpcWriteOptions(compression="zstd")) as file:
+            file.write_table(table)
+        return Path("a.arrow")
+
+    assert "Complete:" in check(write(pa.Table.from_pylist(rows_of(samples(FACES)))))[0]
+    monkeypatch.setattr("facechain.media.dataset.columnar_files.MAX_NESTED_BYTES", 2**20)
+    for column in (pa.array([bytes(2**21)]), pa.array([bytes(2**21)]).dictionary_encode()):
+        assert "more than 1,048,576 bytes" in check(write(pa.table({"image": column})), "--json", code=3)[0]
+
+
 def test_several_ids_are_their_batches(check, network, capsys):
     found = output(capsys, "audit", *network.batches, "--out", "a.csv", "--no-regenerate", *check.trust)
     assert ([batch["id"] for batch in found["batches"]], found["audited"]) == (list(network.batches), 6)
@@ -197,7 +257,10 @@ def test_tar_archives_that_were_joined_are_read_and_damaged_ones_refused(check):
     items = samples(FACES)
     first, second = tarred(shard_of(items[:2])), tarred(shard_of(items[2:]))
     assert "Complete:" in check(written(OUT / "a.tar", first + second))[0]
-    for data in (first + photograph("JPEG"), first[:2_000], gzip.compress(first)[:-100]):
+    long_name = tarfile.TarInfo("a")
+    long_name.type, long_name.size = tarfile.GNUTYPE_LONGNAME, 2**50
+    endless = first + long_name.tobuf(tarfile.GNU_FORMAT) + bytes(2_048)
+    for data in (first + photograph("JPEG"), first[:2_000], gzip.compress(first)[:-100], endless):
         check(written(OUT / "b.tar", data), code=3)
 
 

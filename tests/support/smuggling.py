@@ -120,6 +120,10 @@ def with_crlf(folder):
 
 PATTERN = b"- images/*.png"
 FALSE_TABLE = b"file_name,sex\nimages/00000000.png,other\nimages/00000001.png,other\n"
+FEATURES = (
+    b"dataset_info:\n  features:\n  - {name: image, dtype: image}\n  - {name: mask, dtype: image}\nconfigs:"
+)
+PHOTO_ROW = b'{"image": "../elsewhere/00000000.png"}\n'
 FAILING = {
     "a frame before the pixels": edit_image(lambda data: data[:33] + frame() + data[33:]),
     **{
@@ -157,6 +161,19 @@ FAILING = {
         lambda folder: (folder / ".link").is_symlink() or (folder / ".link").symlink_to("../elsewhere"),
         edit("README.md", PATTERN, b"- .link/*.png"),
     ),
+    "a card whose tables outnumber its images": both(
+        *(add(f"{folder}/manifest.json", PHOTO_ROW) for folder in "abc"),
+        edit("README.md", PATTERN, PATTERN + b"\n    - '*/manifest.json'"),
+    ),
+    "a card that declares a column of images": both(
+        edit_rows(lambda row: row | {"mask": "../elsewhere/00000000.png"}),
+        edit("README.md", b"configs:", FEATURES),
+    ),
+    "a card that cannot be read": edit("README.md", b"configs:", b"a: !!timestamp x\nconfigs:"),
+    "a row about a hidden copy": both(
+        lambda folder: add(".a/00000000.png", (folder / "images/00000001.png").read_bytes())(folder),
+        edit("metadata.jsonl", FIRST.encode(), b".a/00000000.png"),
+    ),
     "a Croissant file that leads out": edit("croissant.json", b'"images/*.png"', b'"../elsewhere/*.png"'),
     "a Croissant file with another table": both(
         add("labels.txt", FALSE_TABLE),
@@ -184,6 +201,8 @@ NAMED = {
         "page.html", lambda: b'<img src="data:image/png;base64,' + base64.b64encode(photograph()) + b'">'
     ),
     ".git": add(".git/objects/ab/cd", lambda: zlib.compress(photograph())),
+    "._a.png": add("._a.png", b"P7\nWIDTH 1\nHEIGHT 1\nDEPTH 3\nMAXVAL 255\nTUPLTYPE RGB\nENDHDR\nabc"),
+    "more/README.md": add("more/README.md", b"---\nconfigs: [{config_name: a, data_dir: /photos}]\n---\n"),
     "broken.parquet": add("broken.parquet", b"PAR1\0\0"),
 }
 """The audit passes, and names that file as not checked."""

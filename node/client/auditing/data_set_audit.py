@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ....media.dataset.card_check import Listing
 from ....media.dataset.label_tables import TABLE_SUFFIXES
 from ....media.dataset.layout import IMAGES, batch_at, find_batches
 from ....media.dataset.reader import Contents, DataSet, open_data_set, stem_of
@@ -111,13 +112,15 @@ class DataSetAuditor:
             await in_thread(rest.scan)
             if not (found or len(rest) or rest.damaged):
                 raise _no_image(rest)
-        batches = []
+        batches, in_batches = [], Listing()
         while found:  # each folder's tables are dropped when it is done
             folder, batch = found.pop(0)
             await in_thread(folder.scan, rest)
             self.on_start(folder)
             batches.append(await self.auditor.audit(batch, folder))
             self.on_batch(batches[-1])
+            if rest is not None and folder.location is not None:
+                in_batches.add(folder, folder.location.prefix)
         loose = None
         if rest is not None:
             is_strict = self.auditor.subset or self.auditor.client is None or bool(batches)
@@ -125,7 +128,7 @@ class DataSetAuditor:
             check = LooseCheck(
                 self.auditor, rest, proofs=proofs, is_strict=is_strict, on_image=self.on_loose_image
             )
-            loose = await check.run()
+            loose = await check.run(in_batches)
             if not (batches or loose.images):
                 raise _no_image(rest)
         return DataSetAudit(path=data_set.path, batches=tuple(batches), loose=loose, unknown=unknown)

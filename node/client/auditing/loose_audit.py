@@ -19,7 +19,8 @@ from ....consensus.audit.combine_registrations import Result, deciding_registrat
 from ....consensus.audit.judgement import judgement_of
 from ....consensus.audit.model_terms import registered_terms
 from ....consensus.base.errors import DecodeError
-from ....media.dataset.card_check import CardCheck, check_card
+from ....media.dataset import layout
+from ....media.dataset.card_check import Listing, check_card
 from ....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
@@ -90,8 +91,8 @@ class LooseCheck:
         self._chosen: dict[bytes, Provenance] = {}
         """The parts whose labels the images have."""
 
-    async def run(self) -> LooseAudit:
-        """Audit every image, and then the card."""
+    async def run(self, in_batches: Listing) -> LooseAudit:
+        """Audit every image, and then the card, which can also lead to the files `in_batches`."""
         auditor, contents = self._auditor, self._contents
         with Regenerator(auditor.client, auditor.policy) as regenerator:
             for part in (part for batch in self._proofs for part in batch.parts):
@@ -101,11 +102,12 @@ class LooseCheck:
                     self._count(entry, item)
         shares, unnamed = await self._shares()
         terms = [registered_terms(story) for story in self._chosen.values()]
-        card = (
-            await in_thread(check_card, contents, terms)
-            if self._is_strict or contents.columnar
-            else CardCheck()
-        )
+        card = await in_thread(check_card, contents, terms, in_batches)
+        unchecked = card.loaded_anyway
+        if card.problems and not (self._is_strict or contents.columnar):
+            # A plain folder of images may have any card. It is named, and fails nothing.
+            unchecked += tuple(name for name in layout.GUIDE_FILES if name in contents.names)
+            card = replace(card, problems=())
         untied = (row.table.name for _, row in contents.tables.untied)
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
         if labels.problems or card.problems:
@@ -121,7 +123,7 @@ class LooseCheck:
             failures={result: tuple(names) for result, names in self._failures.items()},
             labels=labels,
             card=card,
-            not_checked=contents.unchecked_files(()),
+            not_checked=contents.unchecked_files(unchecked),
             further_data=self._further_data,
             shares=shares,
             unnamed_parts=unnamed,
