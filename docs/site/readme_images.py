@@ -1,8 +1,8 @@
-"""Makes the README's images with facechain itself. `make images` runs it.
+"""Makes the images of the README and the guides with facechain itself. `make images` runs it.
 
-    python docs/site/readme_images.py [faces] [explorer] [anonymized] [answer]
+    python docs/site/readme_images.py [faces] [varieties] [explorer] [anonymized] [answer]
 
-Without arguments, it makes all four. Every face in them is generated, and nothing is downloaded.
+Without arguments, it makes all of them. Every face in them is generated, and nothing is downloaded.
 `explorer` and `answer` need Chromium, and `answer` the extra `c2pa`.
 """
 
@@ -20,13 +20,15 @@ import numpy as np
 from PIL import Image
 from playwright.sync_api import Page, sync_playwright
 
+from facechain.gan import Portraits
 from facechain.media.anonymization import ALIGNED, anonymize_image
 
 IMAGES: Final = Path(__file__).parents[1] / "img"
 SEED: Final = "readme"
 FACES: Final = 24
-GENERATORS: Final = {"anonymized": "celeba-32"}
-"""The images that do not show portraits. The anonymiser needs CelebA's framing to work without a detector."""
+PORTRAITS: Final = ("--generator=portraits", "--variety=low")
+GENERATORS: Final = {"anonymized": ("--generator=celeba-32",), "answer": ("--generator=portraits",)}
+"""The images that show other faces. The anonymiser needs CelebA's framing to work without a detector."""
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome")
 
 
@@ -75,10 +77,16 @@ def generated(faces: Sequence[Image.Image], _work: Path) -> Image.Image:
     return grid(faces, columns=8, side=faces[0].width)
 
 
+def varieties(_faces: Sequence[Image.Image], _work: Path) -> Image.Image:
+    """Return the first four people, twice each, with a row for each variety."""
+    rows = (Portraits(SEED, count=8, per_person=2, variety=variety) for variety in ("low", "normal", "high"))
+    return grid([Image.fromarray(image) for row in rows for image, _ in row], columns=8, side=128)
+
+
 def explorer(_faces: Sequence[Image.Image], work: Path) -> Image.Image:
     """Register the README's batch, and return its page in the explorer, down to the first row of faces."""
     with running_node(work / "explorer") as (url, wallet):
-        people = ("--generator=portraits", f"--count={FACES}", f"--seed={SEED}", f"--out={work / 'batch'}")
+        people = (*PORTRAITS, f"--count={FACES}", f"--seed={SEED}", f"--out={work / 'batch'}")
         printed = facechain(
             "produce", *people, "--key=producer", f"--api={url}", wallet, "--wait=2", "--json"
         )
@@ -140,6 +148,7 @@ def _screenshot(url: str, upload: Path, file: Path) -> Image.Image:
 
 MAKERS: Final[dict[str, Callable[[Sequence[Image.Image], Path], Image.Image]]] = {
     "faces": generated,
+    "varieties": varieties,
     "explorer": explorer,
     "anonymized": anonymized,
     "answer": answer,
@@ -153,10 +162,8 @@ def main(names: Sequence[str]) -> None:
     with TemporaryDirectory(prefix="facechain-images-") as folder:
         work = Path(folder)
         for name in names:
-            generator, out = GENERATORS.get(name, "portraits"), work / f"faces-{name}"
-            facechain(
-                "generate", f"--generator={generator}", f"--count={FACES}", f"--seed={SEED}", "--out", out
-            )
+            generator, out = GENERATORS.get(name, PORTRAITS), work / f"faces-{name}"
+            facechain("generate", *generator, f"--count={FACES}", f"--seed={SEED}", "--out", out)
             faces = [Image.open(file).convert("RGB") for file in sorted(out.glob("*.png"))]
             MAKERS[name](faces, work).save(IMAGES / f"readme-{name}.webp", quality=88, method=6)
 
