@@ -1023,6 +1023,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "gan.expression.labels": {"Label": "ExpressionLabel", "Labels": "LabelResolver"},
     "gan.expression.network": {"ResidualBlock": "ClassifierBlock"},
+    "gan.expression.predictions_file": {"EXPRESSIONS_FILE": "media.dataset.layout:EXPRESSIONS_FILE"},
     "gan.expression.quantization": {"restored": "dequantize_weights", "rounded": "quantize_weights"},
     "gan.json_files": {
         "write_atomically": "media.files.atomic_write:write_atomically",

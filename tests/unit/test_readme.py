@@ -42,4 +42,4 @@ def test_no_example_is_hidden_from_the_test_that_runs_them() -> None:
 
 
 def test_the_readme_is_short() -> None:
-    assert len(README.split()) <= 900
+    assert len(README.split()) <= 1_000

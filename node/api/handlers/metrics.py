@@ -5,6 +5,7 @@ Each server has its own registry, so that several nodes in one process do not sh
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
@@ -104,9 +105,10 @@ class _NodeCollector:
 
 
 def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
-    if missing is not None:
-        yield gauge("objects_missing", "Published files that this node lacks", missing["count"])
-        yield gauge("objects_unavailable", "Missing files that no peer had either", missing["unavailable"])
+    """Both are NaN until the first count is complete."""
+    counts = missing or {"count": math.nan, "unavailable": math.nan}
+    yield gauge("objects_missing", "Published files that this node lacks", counts["count"])
+    yield gauge("objects_unavailable", "Missing files that no peer had either", counts["unavailable"])
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:
