@@ -82,11 +82,16 @@ class Listing:
 
     names: set[str] = field(default_factory=set)
     images: set[str] = field(default_factory=set)
+    """The image files, and the archives and tables whose images were checked."""
     tables: set[str] = field(default_factory=set)
+    """The tables of labels that were compared."""
     texts: set[str] = field(default_factory=set)
     own: set[str] = field(default_factory=set)
+    """The paths that facechain's own files have."""
     unknown: set[str] = field(default_factory=set)
+    """The files that were not checked."""
     label_columns: set[str] = field(default_factory=set)
+    """The columns of all tables that hold no bytes."""
     columnar: list[ColumnarFile] = field(default_factory=list)
 
     def add(self, contents: Contents, prefix: str = "") -> None:
@@ -272,12 +277,15 @@ class _Files:
     def loaded_texts(self, *, has_header: bool) -> tuple[str, ...]:
         """Return the visible text files that are data for `datasets`, unless they were checked or are harmless."""
         contents, listing = self._contents, self._listing
-        names = listing.texts.intersection(contents.texts)
+        # With features, any cell of any table could be declared to be an image.
+        has_features = has_header and self._has_features
+        names = listing.texts if has_features else listing.texts.intersection(contents.texts)
         names = {name for name in names if name.lower().endswith(_LOADED_TEXT) and not is_system_file(name)}
         if contents.columnar:
             names = {name for name in names if posixpath.basename(name) not in _SAVED_FILES}
-        if has_header and self._has_features:  # any cell could be declared to be an image
-            return tuple(sorted(names - {table.name for table in contents.tables.tables if table.is_loaded}))
+        if has_features:
+            with_images = {name for name in listing.tables if posixpath.basename(name) in LOADER_TABLES}
+            return tuple(sorted(names - with_images))
         names -= listing.tables | listing.own
         sidecars = {
             sidecar for image in (contents.images if names else ()) for sidecar in sidecar_names(image)

@@ -180,6 +180,19 @@ def test_card_above_batch_folders_is_followed_into_them(check):
         check(OUT, code=code)
 
 
+def test_card_with_features_and_no_patterns_names_the_tables_in_batch_folders(check):
+    shutil.copytree(FACES, OUT / "a")
+    written(OUT / "a/train/rows.json", b'{"image": "/photo.png"}')
+    written(OUT / "README.md", card("dataset_info: {features: [{name: image, dtype: image}]}"))
+    assert all("a/train/rows.json" in text for text in check(OUT))
+
+
+def test_notes_among_the_images_of_a_wide_pattern_are_allowed(check):
+    written(FACES / "images/notes.txt", b"Received on Monday.\n")
+    written(FACES / "README.md", card("configs: [{config_name: default, data_files: images/*}]"))
+    assert all("Proven:" in text and "Not checked" not in text for text in check(FACES))
+
+
 def test_card_of_a_plain_folder_is_named_if_it_leads_out(check):
     path = FORMS["renamed, with CSV"](FACES, OUT)
     written(path / "README.md", card("configs: [{config_name: default, data_dir: ../photos}]"))
