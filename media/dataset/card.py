@@ -21,7 +21,7 @@ from ..marks.generator_model import VERSION_DETAIL, model_label
 from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
 from .built_in_models import VARIETIES, ModelFacts, facts_of
-from .croissant import Description, write_croissant
+from .croissant import Description, set_croissant_title, write_croissant
 from .layout import CARD_FILE, IMAGES, METADATA_FILE
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
@@ -51,6 +51,11 @@ _NOT_LOADED: Final = frozenset({".avif", ".heic"})
 """The suffixes of fetched files that the image loader of `datasets` does not know."""
 _BEGIN: Final = "<!-- facechain writes the registration from here -->"
 _END: Final = "<!-- to here -->"
+_ABOUT_TITLES: Final = "A title proves nothing, and need not be unique."
+_HEADING: Final = re.compile(
+    rf"^---(?:\r?\n)+# (?:.*(?:\r?\n)+(?P<below>.*?), titled by .*{_ABOUT_TITLES}|(?P<heading>[^\r\n]*))",
+    re.MULTILINE,
+)
 
 
 class ModelRecord(Protocol):
@@ -74,6 +79,7 @@ class DataCard:
     """What a data card says about a batch."""
 
     title: str
+    """What the batch has, such as "24 synthetic faces". It is the heading, unless there is a `batch_title`."""
     images_hash: bytes
     """Any hash that differs for other images."""
     model: ModelRecord | None
@@ -87,6 +93,10 @@ class DataCard:
     """Further paragraphs, as plain text."""
     variety: str | None = None
     """The variety of a batch of portraits."""
+    batch_title: str | None = None
+    """The title that the author gave the batch, as plain text."""
+    author: str | None = None
+    """The author's name or key as plain text, which is shown with `batch_title`."""
 
     @property
     def facts(self) -> ModelFacts | None:
@@ -123,6 +133,22 @@ def write_card(folder: Path, card: DataCard) -> None:
         _section("This batch is not registered yet. Its author can register it with `facechain submit`."),
     ]
     write_file(folder / CARD_FILE, ("\n".join(lines) + below).encode(errors="replace"))
+    if card.batch_title is not None:
+        set_title(folder, card.batch_title, card.author)
+
+
+def set_title(folder: Path, title: str | None, author: str | None) -> None:
+    """Show a batch's title with its author in a folder's card and Croissant file. None removes an earlier title."""
+    text = read_text(folder / CARD_FILE, CARD_BYTES_MAX) or ""
+    if (found := _HEADING.search(text)) is None or (title is None and found["below"] is None):
+        return
+    heading = summary = found["below"] or found["heading"]
+    if title is not None:
+        # Markdown also links a bare address, and drops the # that ends a heading.
+        shown = re.sub(r"(?i):(?=//)|(?<=www)\.|@|(?<= )#", r"\\\g<0>", _as_text(title))
+        heading = f"{shown}\n\n{summary}, titled by {_as_text(author or 'its author')}. {_ABOUT_TITLES}"
+    set_croissant_title(folder, summary, title, author)
+    write_file(folder / CARD_FILE, f"{text[: found.start()]}---\n\n# {heading}{text[found.end() :]}".encode())
 
 
 def add_registration(

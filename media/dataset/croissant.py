@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ..files.atomic_write import write_file
 from ..formats.identification import FORMATS
 from .layout import CROISSANT_FILE, IMAGES, METADATA_FILE
-from .table import FILE_NAME
+from .table import FILE_NAME, read_text
 
 if TYPE_CHECKING:
     from .built_in_models import ModelFacts
@@ -69,7 +69,7 @@ def write_croissant(folder: Path, about: Description, table: TableSummary) -> No
         "@context": _CONTEXT,
         "@type": "sc:Dataset",
         "conformsTo": f"{_VOCABULARY}1.0",
-        "name": re.sub(r"\W+", "-", about.title.replace(",", "")).lower(),
+        "name": _name(about.title),
         "description": f"{about.title}. {about.origin}",
         "license": about.license,
         "citeAs": about.credit,
@@ -92,6 +92,25 @@ def write_croissant(folder: Path, about: Description, table: TableSummary) -> No
         ],
         "recordSet": [{"@type": "cr:RecordSet", "@id": _RECORDS, "field": list(_fields(about, table))}],
     }
+    _write(folder, content)
+
+
+def set_croissant_title(folder: Path, summary: str, title: str | None, author: str | None) -> None:
+    """Name a folder's data set by `title` and `author`, or without a title by `summary`. A damaged file is left alone."""
+    try:
+        content = json.loads(read_text(folder / CROISSANT_FILE, FILE_BYTES_MAX) or "")
+    except (ValueError, RecursionError):
+        return
+    if isinstance(content, dict):
+        creator = {"@type": "sc:Organization", "name": author} if title and author else None
+        _write(folder, content | {"name": title or _name(summary), "creator": creator})
+
+
+def _name(summary: str) -> str:
+    return re.sub(r"\W+", "-", summary.replace(",", "")).lower()
+
+
+def _write(folder: Path, content: Mapping[str, object]) -> None:
     text = json.dumps({name: value for name, value in content.items() if value is not None}, indent=1)
     write_file(folder / CROISSANT_FILE, f"{text}\n".encode())
 
