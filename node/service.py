@@ -278,6 +278,7 @@ class Node:
                 read_token=self.config.api_read_token,
                 detect_only=self.config.api_detect_only,
                 tokens=Tokens(self.config.layout.tokens),
+                public_url=self.config.link_address,
                 origins=frozenset(self.config.api_origins),
                 admin=AdminAccess(token=self._keys.admin_token, networks=self.config.api_admin),
                 register=self._register,

@@ -164,12 +164,13 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
             "stale_tip", "missing_files", "mining_waits",
-            "sole_producer",
+            "sole_producer", "public_url",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
             protocol_draft=NUMBER,
             node_key=HEX,
+            public_url=maybe(TEXT),
             chainwork=TEXT,
             best_header_height=NUMBER,
             best_known_height=NUMBER,

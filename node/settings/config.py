@@ -23,6 +23,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
+from ...media.dataset.link import is_public_address
 from ...media.files.bounded_read import read_bounded
 from ...media.system.users import real_uid
 from ..wire.handshake import PROTOCOL_VERSIONS
@@ -44,6 +45,7 @@ from .value_types import (
     PEER,
     PEER_PORT,
     PINNED,
+    PUBLIC_URL,
     URL,
     URLS,
     Endpoint,
@@ -117,6 +119,11 @@ class NodeConfig:
     )
     api: Endpoint = _setting(
         Endpoint(host="127.0.0.1", port=7441), ENDPOINT, "the address of the HTTP API and the explorer"
+    )
+    public_url: str = _setting(
+        "",
+        PUBLIC_URL,
+        "the address of the explorer for others, as behind a proxy, which links to batches have; default: `detector_url`",
     )
     api_token_file: Path | None = _setting(
         None,
@@ -247,6 +254,12 @@ class NodeConfig:
     def layout(self) -> DataDir:
         """The paths of the files in the data directory."""
         return DataDir(root=self.data_dir)
+
+    @property
+    def link_address(self) -> str | None:
+        """The address that links to this node's batches have, if the settings name one."""
+        url = self.public_url or self.detector_url.rstrip("/").removesuffix("/detect")
+        return url if is_public_address(url) else None
 
     @property
     def genesis_file(self) -> Path:

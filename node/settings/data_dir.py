@@ -87,6 +87,11 @@ class DataDir:
         return self.root / "audits"
 
     @property
+    def fetched(self) -> Path:
+        """The folder that remembers the node and the network of each fetched batch."""
+        return self.root / "fetched"
+
+    @property
     def objects(self) -> Path:
         """Folder of images that were uploaded or fetched from peers."""
         return self.root / "objects"

@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Any, Final, Self
 from urllib.parse import urlsplit
 
+from ...media.dataset.link import is_public_address
+
 PORT_MAX: Final = 65_535
 PEER_PORT: Final = 7440
 HOST_CHARACTERS_MAX: Final = 253
@@ -294,6 +296,12 @@ def _web_address(text: str) -> str:
     return text
 
 
+def _public_address(text: str) -> str:
+    if text and not is_public_address(text):
+        raise ValueError(text)
+    return text.rstrip("/")
+
+
 def _command(text: str) -> str:
     if text and not shlex.split(text):
         raise ValueError(text)
@@ -328,6 +336,7 @@ PATTERN: Final = parsed(
 )
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin, _origin_fault)
 URL: Final = parsed("an http or https URL", _web_address)
+PUBLIC_URL: Final = parsed("a URL such as https://node.example.org, without a password", _public_address)
 URLS: Final = parsed(
     "an http or https URL, or several separated by spaces",
     lambda text: " ".join(map(_web_address, text.split())),

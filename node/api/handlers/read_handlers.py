@@ -76,6 +76,7 @@ async def get_status(request: web.Request) -> web.Response:
         {
             **live_status(context.node),
             **stored,
+            "public_url": context.config.public_url,
             "images": images_view(context.objects),
             "uploads": uploads_view(context.objects),
         }

@@ -72,6 +72,8 @@ class ApiConfig:
     host: str = "127.0.0.1"
     port: int = 0
     """TCP port to listen on, or 0 to choose a free one."""
+    public_url: str | None = None
+    """The address at which others reach the server. If None, links have the address at which it was asked."""
     token: str
     read_token: bool = False
     """Whether clients need an API token even for read-only requests. The health check `/healthz` never needs one."""

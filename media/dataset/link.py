@@ -1,0 +1,61 @@
+"""Writes and reads the link to a batch, which is the address of its page in a node's explorer.
+
+A link has all that is needed to fetch and audit the batch: a node, the batch's id and the network's id.
+
+Source: ``docs/formats.md``, section "Link".
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import parse_qs, urlsplit
+
+_ID: Final = "[0-9a-fA-F]{64}"
+_PAGE: Final = re.compile(f"(?P<prefix>.*)/(?:statement|gallery)/(?P<batch>{_ID})/?")
+_NODE: Final = re.compile(r"https?://(?:[\w.-]+|\[[0-9a-f:.]+\])(?::\d{1,5})?(?:/[\w.~%+-]+)*/?", re.IGNORECASE)
+_AROUND: Final = " \t\r\n\ufeff\u200b<>()'\".,;"
+"""What is often copied together with a link from a message or a file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchLink:
+    """Where a batch is. `str()` gives the address."""
+
+    node: str
+    """The URL of a node's API."""
+    batch: bytes
+    """The id of the batch's only part, or else that of its group."""
+    network: bytes | None
+    """The network's id. An address that was copied from a browser may lack it."""
+
+    def __str__(self) -> str:
+        query = "" if self.network is None else f"?network={self.network.hex()}"
+        return f"{self.node.rstrip('/')}/statement/{self.batch.hex()}{query}"
+
+
+def is_public_address(url: str) -> bool:
+    """Return whether a node's URL suits links: it has no password, no query, and nothing that a shell would run."""
+    return _NODE.fullmatch(url) is not None
+
+
+def is_web_address(text: str) -> bool:
+    """Return whether a text is meant as a link, whether or not it is a valid one."""
+    return text.strip(_AROUND).lower().startswith(("http://", "https://"))
+
+
+def parse_link(text: str) -> BatchLink:
+    """Read a link, ignoring the page's other parameters. Raise ValueError with the cause if it is invalid."""
+    parts = urlsplit(text.strip(_AROUND))
+    page = _PAGE.fullmatch(parts.path)
+    if page is None or not is_web_address(text):
+        raise ValueError("it does not lead to /statement/ and an id of 64 hex digits")
+    networks = {value.lower() for value in parse_qs(parts.query, keep_blank_values=True).get("network", ())}
+    if len(networks) > 1 or not all(re.fullmatch(_ID, value) for value in networks):
+        raise ValueError("its network is not one id of 64 hex digits")
+    return BatchLink(
+        node=f"{parts.scheme}://{parts.netloc}{page['prefix']}",
+        batch=bytes.fromhex(page["batch"]),
+        network=bytes.fromhex(networks.pop()) if networks else None,
+    )
