@@ -78,6 +78,13 @@ def repeated_inputs(parent: click.Context, command: click.Command, arguments: Se
     ]
 
 
+def is_typed(parameter: str) -> bool:
+    """Return whether a parameter of the running command is from the command line, and no variable or default."""
+    context = click.get_current_context(silent=True)
+    source = None if context is None else context.get_parameter_source(parameter)
+    return source is click.core.ParameterSource.COMMANDLINE
+
+
 def bundle_options(
     name: str, kind: Callable[..., object], *options: str
 ) -> Callable[[Callable[..., object]], Callable[..., object]]:

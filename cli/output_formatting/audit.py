@@ -19,6 +19,7 @@ from ...consensus.audit.declared_image_kind import (
 from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS, has_declared_origin, registered_terms
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...consensus.audit.revocation import Cause, Reason
+from ...media.dataset.title import title_of
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
 from ..common.output import columns, facts
@@ -411,19 +412,21 @@ def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]
         yield "trust anchor", f"{words[claim.voucher]}, as of {format_iso_time(claim.as_of_ms)}"
 
 
-def batch_rows(batch: RegisteredBatch, *, is_trusted: bool) -> Iterator[tuple[str, object]]:
+def batch_rows(
+    batch: RegisteredBatch, *, is_trusted: bool, is_from_link: bool = False
+) -> Iterator[tuple[str, object]]:
     """Yield the rows on a batch's registration. Where its parts differ in author or model, each is shown."""
     stories, first = [part.provenance for part in batch.parts], batch.provenance
     yield "batch", batch.id.hex() + (f", in {len(stories)} parts" if len(stories) > 1 else "")
+    if title := title_of(first):
+        yield "title", title
     for story in {story.author: story for story in stories}.values():
         yield from _author_rows(story)
     yield from dict.fromkeys(
         row for story in stories for row in _model_rows(story) if row[1] not in _EMPTY_VALUES
     )
-    yield (
-        "network",
-        f"{first.network_name} {first.network_id.hex()} ({_trust('--trust-network', is_trusted=is_trusted)})",
-    )
+    trust = "from the link" if is_from_link else _trust("--trust-network", is_trusted=is_trusted)
+    yield "network", f"{first.network_name} {first.network_id.hex()} ({trust})"
     yield from _trust_anchor_row(
         min((part.claim for part in batch.parts), key=lambda claim: (bool(claim.voucher), claim.as_of_ms))
     )
@@ -452,6 +455,8 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     record, header = story.record, story.header
     yield from _author_rows(story)
     yield "position", f"image {story.record_index + 1} of {header.record_count} in batch {story.batch.hex()}"
+    if title := title_of(story):
+        yield "batch title", title
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield from _model_rows(story)

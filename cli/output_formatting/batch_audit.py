@@ -8,12 +8,14 @@ from typing import Any
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.model_terms import registered_terms
 from ...media.dataset.layout import METADATA_FILE
+from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.batch_result import BatchAudit, ImageProblem
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows, remedy_lines
 from .data_set_statements import (
+    ONLY_FROM_LINK,
     completeness,
     fault_rows,
     files_json,
@@ -36,6 +38,8 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "contents_proven": found.are_contents_proven,
         "complete": None if found.folder is None else found.is_complete,
         "path": None if found.folder is None else str(found.folder),
+        "title": title_of(provenance),
+        "network_from_link": found.network_from_link,
         "authors": [key.hex() for key in found.batch.authors],
         "model": None if provenance.model is None else provenance.model.stage.name,
         "terms": registered_terms(provenance),
@@ -62,10 +66,13 @@ def batch_lines(found: BatchAudit) -> list[str]:
         lines.append(
             "Caution: the folder names another batch, network or author than the registered ones below."
         )
+    lines += [ONLY_FROM_LINK] * found.network_from_link
     lines += remedy_lines(found.batch.reasons, is_trusted=found.network_trusted)
     if problems := list(_problem_rows(found)):
         lines += ["", *facts(problems)]
-    registration = batch_rows(found.batch, is_trusted=found.network_trusted)
+    registration = batch_rows(
+        found.batch, is_trusted=found.network_trusted, is_from_link=found.network_from_link
+    )
     lines += ["", *facts((*_count_rows(found), *registration))]
     if not found.withdrawals_proven:
         lines += ["", "Withdrawals of single images rest on the node's word."]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
 from ...node.client.auditing.regenerator import NOT_SAMPLED
@@ -14,6 +14,11 @@ if TYPE_CHECKING:
     from ...node.client.auditing.batch_labels import LabelCheck
     from ...node.client.auditing.batch_result import BatchAudit
     from ...node.client.auditing.data_set_result import LooseAudit
+
+ONLY_FROM_LINK: Final = (
+    "The network, and so the author's name, is known only from the link. To confirm them, give a genesis file "
+    "that you trust with --trust-network."
+)
 
 
 def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:

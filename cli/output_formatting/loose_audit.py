@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from ...consensus.audit.model_terms import registered_terms
+from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
 from ...node.client.base.errors import ExitCode
 from ..common.output import facts
@@ -53,6 +54,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
 def _share_json(share: BatchShare) -> dict[str, Any]:
     return {
         "id": share.batch.id.hex(),
+        "title": title_of(share.batch.provenance),
         "authors": [key.hex() for key in share.batch.authors],
         "terms": registered_terms(share.batch.provenance),
         "registered": len(share.batch),

@@ -100,13 +100,14 @@ def audit(
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
-    SUBJECT is an image file, its hash, the id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
+    SUBJECT is an image file, its hash, the link or id of a batch, or a data set: a folder, a zip or tar archive, or a Parquet
     or Arrow file. With `-`, hashes and paths, or the lines of `sha256sum`, are read from standard input. Each
     folder from `produce` or `fetch` is audited as a whole batch. Other images are audited one by one, with the
     labels that their tables give them.
 
     The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
-    anchor is the network's genesis file. A registration proves which key registered these pixels, and when.
+    anchor is the network's genesis file. A link, and a batch that you fetched, need no options.
+    A registration proves which key registered these pixels, and when.
     That the image is synthetic is its author's claim, unless it is a public image of the built-in `portraits`: that
     is generated again here and compared. A generator that is not an ONNX file needs the extra 'producer'.
 
@@ -121,7 +122,7 @@ def audit(
     run = AuditRun(
         policy=policy, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json, subset=subset
     )
-    if out is not None or is_many(subjects):
+    if out is not None or is_many(subjects) or run.names_batch(subject):
         return run.audit(subjects, out=out, proof=proof)
     result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
     if not result.claims and run.find_batch(subject) is not None:

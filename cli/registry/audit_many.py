@@ -12,12 +12,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from ...media.dataset.link import is_web_address
 from ...node.client.base.errors import NotFoundError
+from ...node.client.base.hash_parsing import parse_short_id
 from ..common.audit_one_image import network_and_trust_store
 from ..common.hexadecimal import hash_unless_file
 from ..common.output import say, say_left_out
 from ..common.progress import bars
 from ..common.saved_proof import write_proof
+from ..common.trusted_network import is_api_named, trusted_network
 from ..errors import ExitCode, UsageError
 from .audit_output import AuditOutput
 
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from ...node.client.auditing.audit import Audit
     from ...node.client.auditing.batch_audit import BatchAuditor
     from ...node.client.auditing.batch_result import BatchAudit
+    from ...node.client.auditing.batch_sources import BatchSources
     from ...node.client.auditing.bulk_audit import Audited
     from ...node.client.auditing.bulk_inputs import AuditInput
     from ...node.client.auditing.data_set_result import DataSetAudit
@@ -98,6 +102,17 @@ class AuditRun:
 
         return self._ask(lambda client: regenerate_one(client, audit, self.policy))
 
+    def names_batch(self, subject: str) -> bool:
+        """Return whether an argument can only mean a batch: a link, the start of an id, or a fetched batch's id."""
+        from ...node.client.auditing.fetched_batches import FetchedBatches
+
+        if (digest := hash_unless_file(subject)) is None:
+            return (is_web_address(subject) or bool(parse_short_id(subject))) and not os.path.lexists(subject)
+        fetched = FetchedBatches(self.data_dir.fetched)
+        return self.data_dir.fetched.is_dir() and bool(
+            fetched.find(digest, trusted_network(self.trust_network, self.data_dir))
+        )
+
     def find_batch(self, subject: str) -> RegisteredBatch | None:
         """Return the registered batch whose id an argument is, if it is one."""
         digest = hash_unless_file(subject)
@@ -130,7 +145,9 @@ class AuditRun:
         with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:
             if proof is not None and (len(subjects) > 1 or subjects[0] == STANDARD_INPUT):
                 raise UsageError(_ONE_PROOF)
-            given = list(dict.fromkeys(item for subject in subjects for item in _parse_subject(subject)))
+            batches = set(filter(self.names_batch, subjects))
+            parsed = ([subject] if subject in batches else _parse_subject(subject) for subject in subjects)
+            given = list(dict.fromkeys(item for items in parsed for item in items))
             if not given:
                 raise UsageError(
                     "there is nothing to audit: the list is empty",
@@ -141,10 +158,12 @@ class AuditRun:
                 found: BatchAudit | DataSetAudit | None = None
                 if isinstance(item, Path):
                     found = self._audit_data_set(item, output) if holds_many(item) else None
+                elif item in batches:
+                    found = self._audit_named(item, output, is_alone=len(given) == 1 and out is None)
                 elif len(given) == 1 and (batch := self.find_batch(item)) is not None:
                     found = self._audit_id(batch, output)
                 if found is None:
-                    singles.append(item)
+                    singles += _parse_subject(item) if isinstance(item, str) else [item]
                 elif proof is not None:
                     write_proof(
                         found, proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
@@ -171,6 +190,47 @@ class AuditRun:
             on_progress=progress,
         )
 
+    def _sources(self, client: NodeApi) -> BatchSources:
+        from ...node.client.auditing.batch_sources import BatchSources
+
+        return BatchSources(
+            client=client,
+            trusted=trusted_network(self.trust_network, self.data_dir),
+            data_dir=self.data_dir,
+            is_node_named=is_api_named(self.api),
+            is_network_named=self.trust_network is not None,
+        )
+
+    def _audit_named(self, subject: str, output: AuditOutput, *, is_alone: bool) -> BatchAudit | None:
+        """Audit a batch by its link or id. Return None for an id that the node cannot show, as for any unknown hash."""
+        from ...node.client.auditing.registered_batch import BatchPruned
+        from ...node.client.base.links import read_link
+
+        given = read_link(subject) if is_web_address(subject) else subject
+        # A whole id gets a line for each image, as in earlier releases.
+        on_image = output.add if output.has_lines or hash_unless_file(subject) else None
+        try:
+            with bars(quiet=on_image is not None and output.is_on_terminal) as progress:
+                found = self._ask(
+                    lambda client: self._sources(client).audit(
+                        self._auditor(client, progress, on_image), given
+                    )
+                )
+        except BatchPruned as error:
+            if hash_unless_file(subject):
+                return None
+            error.exit_code = ExitCode.UNVOUCHED
+            raise
+        except NotFoundError as error:
+            if is_web_address(subject):
+                raise
+            if is_alone and parse_short_id(subject):  # a cut hash must not look like an unregistered image
+                what = f"{subject!r} is neither an existing file nor a hash of 64 hex digits"
+                raise UsageError(f"{what}, and {error.message}", advice=error.advice) from error
+            return None
+        output.add_batch(found)
+        return found
+
     def _audit_id(self, batch: RegisteredBatch, output: AuditOutput) -> BatchAudit:
         with bars(quiet=output.is_on_terminal) as progress:
             found = self._ask(lambda client: self._auditor(client, progress, output.add).audit(batch, None))
@@ -184,6 +244,7 @@ class AuditRun:
         async def run(client: NodeApi) -> DataSetAudit | None:
             auditor = DataSetAuditor(
                 auditor=self._auditor(client, progress, output.add if output.has_lines else None),
+                sources=self._sources(client),
                 on_start=output.start,
                 on_batch=output.add_batch,
                 on_loose_image=output.add_loose,

@@ -16,13 +16,15 @@ from ..common.options import (
     examples,
     file_option,
     folder_option,
+    is_typed,
     json_option,
     trust_network_option,
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import bars
-from ..common.trusted_network import node_client, trusted_network
+from ..common.trusted_network import is_api_named, node_client, trusted_network
 from ..errors import UsageError
+from ..terminal_text import wrapped
 
 if TYPE_CHECKING:
     from ...node.client.fetching.results import FetchedBatch
@@ -31,12 +33,18 @@ if TYPE_CHECKING:
 
 @click.command(
     epilog=examples(
-        "facechain fetch 9c1e…47 --out faces/ --api https://node.example --trust-network genesis.json",
+        "facechain fetch 'https://node.example/statement/9c1e…47?network=5b02…e8'",
+        "facechain fetch 9c1e04b7d2a3 --out faces/ --api https://node.example --trust-network genesis.json",
         "facechain fetch --from faces.fcproof --out faces/ --trust-network genesis.json",
     )
 )
-@click.argument("batch_id", required=False)
-@folder_option("--out", cls=LongNameOption, required=True, metavar="FOLDER", help="Folder for the data set.")
+@click.argument("batch_id", metavar="[LINK|ID]", required=False)
+@folder_option(
+    "--out",
+    cls=LongNameOption,
+    metavar="FOLDER",
+    help="Folder for the data set.  [default: a new one, named after the title]",
+)
 @click.option(
     "--count",
     type=click.IntRange(min=1),
@@ -58,7 +66,7 @@ if TYPE_CHECKING:
 def fetch(
     *,
     batch_id: str | None,
-    out: Path,
+    out: Path | None,
     trust_network: str | None,
     api: str,
     data_dir: DataDir,
@@ -68,33 +76,41 @@ def fetch(
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
-    BATCH_ID is the id of a batch, of a group of parts, or of one part. Each file is checked against the chain.
+    LINK is the address of the batch's page. It names the node and the network, which are remembered for audits of
+    this batch alone. ID is the id of a batch or of one part, or at least its first 12 digits.
+
+    Each file is checked against the chain.
     Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
     The folder also gets the batch's proof file. To continue after a stop, or to update the folder, run the command again.
 
     The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
+    from ...media.dataset.link import is_web_address
+    from ...node.client.base.links import read_link
     from ...node.client.base.node_url import without_credentials
     from ...node.client.fetching.fetch import restore_batch
+    from ..output_formatting.data_set_statements import ONLY_FROM_LINK
 
     with bars() as progress:
         if batch_id is not None and proof is None:
+            batch = read_link(batch_id) if is_web_address(batch_id) else batch_id
             with node_client(api, data_dir, trust_network) as node:
-                fetched = node.fetch(batch_id, out, count=count, on_progress=progress)
-            check = ["audit", str(out), "--api", without_credentials(api)]
+                fetched = node.fetch(batch, out, count=count, on_progress=progress)
+            check = ["audit", str(fetched.path), *["--api", without_credentials(api)] * is_api_named(api)]
         elif batch_id is None and proof is not None:
             trusted = trusted_network(trust_network, data_dir)
             network = None if trusted is None else trusted.hex()
             fetched = restore_batch(
                 proof, out, count=count, network=network, data_dir=data_dir.root, on_progress=progress
             )
-            check = ["verify", str(out)]
+            check = ["verify", str(fetched.path)]
         else:
-            raise UsageError("name either the id of a batch, or its proof file with --from")
+            raise UsageError("name either the link or the id of a batch, or its proof file with --from")
     for warning in fetched.warnings:
         say(f"warning: {warning}")
     lines = [_headline(fetched), "", *facts(_facts(fetched, is_offline=proof is not None))]
+    lines += ["", *wrapped(ONLY_FROM_LINK)] if fetched.network_from_link else []
     emit(fetched.to_json(), as_json=as_json, lines=lines)
     if proof is not None:
         say("No node was asked, so nothing is known of withdrawals after the proof file was saved.")
@@ -108,6 +124,7 @@ def fetch(
     elif fetched.is_complete and not as_json:
         check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
+        trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
         say(
             f"Fetching does not prove that the images are synthetic. Next: {shlex.join(['facechain', *check, *trust])}"
         )
@@ -129,7 +146,10 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
     from ...media.files.image_finder import join_names
 
     yield "batch", fetched.batch.hex()
+    if fetched.title:
+        yield "title", fetched.title
     yield "author", " ".join(filter(None, (fetched.author_name, fetched.author.hex())))
+    yield "network", fetched.network_id.hex()
     yield "model", fetched.model or "not recorded"
     yield "terms", fetched.terms or "not stated"
     if not is_offline:

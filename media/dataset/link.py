@@ -14,7 +14,9 @@ from urllib.parse import parse_qs, urlsplit
 
 _ID: Final = "[0-9a-fA-F]{64}"
 _PAGE: Final = re.compile(f"(?P<prefix>.*)/(?:statement|gallery)/(?P<batch>{_ID})/?")
-_NODE: Final = re.compile(r"https?://(?:[\w.-]+|\[[0-9a-f:.]+\])(?::\d{1,5})?(?:/[\w.~%+-]+)*/?", re.IGNORECASE)
+_NODE: Final = re.compile(
+    r"https?://(?:[\w.-]+|\[[0-9a-f:.]+\])(?::\d{1,5})?(?:/[\w.~%+-]+)*/?", re.IGNORECASE
+)
 _AROUND: Final = " \t\r\n\ufeff\u200b<>()'\".,;"
 """What is often copied together with a link from a message or a file."""
 

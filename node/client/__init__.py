@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...consensus.params import Genesis, Params
     from ...consensus.statement import Statement
+    from ...media.dataset.link import BatchLink
     from ...media.files.image_finder import LeftOut
     from ...media.verdict.results import Detection, Finding
     from ...media.watermark.trustmark_reader import TrustMarkReader
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     )
     from .base.events import Event, ReceiptEvent, TipEvent
     from .base.image_responses import PerceptualMatch, PerceptualSearch, Registration
+    from .base.links import read_link
     from .base.listing_responses import BatchImage, ImageStatus, RegisteredStep
     from .base.low_level_client import NodeApi
     from .base.node_requests import NodeBusy, NodeRefused
@@ -87,6 +89,7 @@ __all__ = [
     "BacklogFullError",
     "BatchAudit",
     "BatchImage",
+    "BatchLink",
     "BatchPlan",
     "BatchShare",
     "BlockName",
@@ -142,6 +145,7 @@ __all__ = [
     "Upgrades",
     "UsageError",
     "read_key",
+    "read_link",
     "read_view_key",
     "restore_batch",
     "verify_batch_proof",
@@ -155,6 +159,7 @@ _MODULES = {
     "...consensus.base.signing": "LedgerKey",
     "...consensus.params": "Genesis Params",
     "...consensus.statement": "Statement",
+    "...media.dataset.link": "BatchLink",
     "...media.files.image_finder": "LeftOut",
     "...media.verdict.results": "Detection Finding",
     "...media.watermark.trustmark_reader": "TrustMarkReader",
@@ -172,6 +177,7 @@ _MODULES = {
     ".base.node_requests": "NodeBusy NodeRefused",
     ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
     ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
+    ".base.links": "read_link",
     ".base.low_level_client": "NodeApi",
     ".base.responses": "Account BlockName NodeStatus Proposals Receipt Roles StatementStatus Upgrades",
     ".compliance.report": "Compliance",

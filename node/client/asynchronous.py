@@ -38,10 +38,12 @@ from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.dataset.link import BatchLink
     from ...media.files.image_finder import LeftOut
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.batch_audit import BatchAuditor
+    from .auditing.batch_sources import BatchSources
     from .auditing.bulk_audit import Audited
     from .auditing.bulk_inputs import AuditSource
     from .auditing.proof_files import Proof
@@ -99,6 +101,7 @@ class AsyncNodeClient:
         """
         folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
         self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
+        self._is_address_named = bool(address)
         self._token = token
         self._network = network
         self._data_dir = DataDir(root=Path(folder).expanduser()) if folder else None
@@ -165,7 +168,7 @@ class AsyncNodeClient:
 
     async def audit_batch(
         self,
-        batch: Path | Id,
+        batch: Path | BatchLink | Id,
         *,
         regenerate: bool | None = None,
         on_image: Callable[[Audited], object] | None = None,
@@ -174,7 +177,7 @@ class AsyncNodeClient:
         """Audit a batch as a whole. In a folder, find missing, foreign and misplaced images, and changed labels.
 
         Args:
-            batch: a folder from `produce` or `fetch`, or the id of a batch or of one of its parts.
+            batch: a folder from `produce` or `fetch`, or a link or an id as for `fetch`.
             regenerate: True generates every image of the built-in `portraits` again, and fails for an image where
                 that cannot be tried. False generates none. Default: a random sample.
             on_image: called with the result for each image.
@@ -185,15 +188,11 @@ class AsyncNodeClient:
             CheckFailedError: the node's answers about the batch are false.
         """
         from .auditing.data_set_audit import DataSetAuditor
-        from .auditing.registered_batch import find_batch
 
         auditor = self._batch_auditor(regenerate, on_image, on_progress, subset=False)
         if isinstance(batch, Path):
-            return await DataSetAuditor(auditor=auditor).audit_folder(batch)
-        found = await find_batch(
-            self.api, _read_id(batch), self._outbox(), trusted=self._trusted, keeper=auditor.keeper
-        )
-        return await auditor.audit(found, None)
+            return await DataSetAuditor(auditor=auditor, sources=self._batch_sources()).audit_folder(batch)
+        return await self._batch_sources().audit(auditor, batch)
 
     async def audit_data_set(
         self,
@@ -221,8 +220,20 @@ class AsyncNodeClient:
 
         return await DataSetAuditor(
             auditor=self._batch_auditor(regenerate, on_image, on_progress, subset=subset),
+            sources=self._batch_sources(),
             on_loose_image=None if on_image is None else lambda item, _is_file: on_image(item),
         ).audit(Path(path))
+
+    def _batch_sources(self) -> BatchSources:
+        from .auditing.batch_sources import BatchSources
+
+        return BatchSources(
+            client=self.api,
+            trusted=self._trusted,
+            data_dir=self._kept_files(),
+            is_node_named=self._is_address_named,
+            is_network_named=self._network is not None,
+        )
 
     def _batch_auditor(
         self,
@@ -322,14 +333,16 @@ class AsyncNodeClient:
         from .auditing.proof_files import fetch_batch_proof, fetch_proof
 
         if isinstance(image, BatchAudit | DataSetAudit):
-            return await fetch_batch_proof(self.api, image)
+            audits = (image,) if isinstance(image, BatchAudit) else image.batches
+            async with self._batch_sources().connect(audits[0].source if audits else None) as client:
+                return await fetch_batch_proof(client, image)
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
 
     async def fetch(
         self,
-        batch: Id,
-        folder: Path,
+        batch: BatchLink | Id,
+        folder: Path | None = None,
         *,
         count: int | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
@@ -337,11 +350,15 @@ class AsyncNodeClient:
         """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
 
         Portraits that the node lacks are generated from the seed. Withdrawn and erased images are left out.
-        The folder gets the batch's proof file, for `verify_data_set` and `restore_batch`.
+        The folder gets the batch's proof file, for `verify_data_set` and `restore_batch`. The data directory
+        remembers the node and the network, for audits of this batch alone.
 
         Args:
-            batch: the id of a batch, of a group of parts, or of one part.
+            batch: the id of a batch, of a group of parts or of one part, or its first 12 or more digits. Or a link
+                from `read_link`, whose node is asked unless the client was given an `address`. A string is never
+                treated as a link, because in a web service it may be untrusted input.
             folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
+                Default: a folder in the current one that is named after the batch's title.
             count: take only this many images from the start, and the remaining ones of the last person.
             on_progress: called from other threads with the step's name, the count done and the total.
 
@@ -350,11 +367,10 @@ class AsyncNodeClient:
             CheckFailedError: the node's evidence is false, or the client does not trust its network.
             RefusedError: the batch is not published, is withdrawn or pruned, or the folder holds other files.
         """
-        from .fetching.fetch import fetch_batch
+        from .fetching.fetch import fetch_and_remember
 
-        keeper = self._trust_store()
-        return await fetch_batch(
-            self.api, _read_id(batch), Path(folder), keeper=keeper, count=count, on_progress=on_progress
+        return await fetch_and_remember(
+            self._batch_sources(), batch, folder, count=count, on_progress=on_progress
         )
 
     async def compliance(
@@ -405,9 +421,11 @@ class AsyncNodeClient:
         """
         if self._trusted is None:
             return None
-        return TrustStore(
-            self._temporary_folder() if self._data_dir is None else self._data_dir.audits, self._trusted
-        )
+        return TrustStore(self._kept_files().audits, self._trusted)
+
+    def _kept_files(self) -> DataDir:
+        """Return the data directory, or else a temporary one."""
+        return self._data_dir or DataDir(root=self._temporary_folder())
 
     def _temporary_folder(self) -> Path:
         """Return a temporary folder that is deleted when the client closes."""
@@ -510,7 +528,7 @@ class AsyncNodeClient:
 
     def _outbox(self) -> Outbox:
         """Return the folder (outbox) that saves submitted batches. Without a data directory, it is a temporary one."""
-        return Outbox.of(self._data_dir or DataDir(root=self._temporary_folder()))
+        return Outbox.of(self._kept_files())
 
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS

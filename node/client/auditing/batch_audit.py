@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.dataset.reader import Contents
     from ..base.low_level_client import NodeApi
+    from .fetched_batches import BatchSource
     from .image_reading import AuditedImage
     from .reproduction import Reproduction
     from .trust_store import TrustStore
@@ -60,6 +61,8 @@ class BatchAuditor:
     """Whether images may be missing or moved."""
     on_image: Callable[[Audited], object] | None = None
     on_progress: Callable[[str, int, int], object] | None = None
+    source: BatchSource | None = None
+    """Where `client` and `trusted` are from, if they hold for only one batch."""
 
     async def audit(self, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
         """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
@@ -133,6 +136,7 @@ class _BatchCheck:
             withdrawals_proven=self._auditor.client is not None and not counts["withdrawals not proven"],
             is_list_true=not counts["listed wrongly"],
             is_subset=self._auditor.subset,
+            source=self._auditor.source,
         )
 
     def _with_files(self, found: BatchAudit, files: BatchMatcher) -> BatchAudit:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from ....media.dataset.card_check import CardCheck
     from ..base.errors import ExitCode
     from .batch_labels import LabelCheck
+    from .fetched_batches import BatchSource
 
 
 class ImageProblem(StrEnum):
@@ -96,6 +97,13 @@ class BatchAudit:
     """Whether images were allowed to be missing or moved."""
     is_list_true: bool = True
     """False if the proofs of single images contradict the node's list of withdrawn and erased images."""
+    source: BatchSource | None = None
+    """The `node` and `network` that a link, an id or an earlier fetch led to. None means the client's own."""
+
+    @property
+    def network_from_link(self) -> bool:
+        """Whether the network, and so the author's name, is known only from a link."""
+        return self.source is not None and self.source.is_from_link
 
     @property
     def registered(self) -> int:

@@ -23,7 +23,7 @@ from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import ExitCode, NotFoundError, RefusedError, UsageError
 from ..batch.batch_rejection import BatchRejected
 from .batch_audit import BatchAuditor
-from .batch_folder import find_folder_batch
+from .batch_folder import find_folder_batch, named_in
 from .batch_proof_files import ProofReader, choose_proof
 from .data_set_result import DataSetAudit
 from .loose_audit import LooseCheck
@@ -34,7 +34,9 @@ from .trust_store import read_network, trust_store
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import RegisteredBatch
     from .batch_result import BatchAudit
+    from .batch_sources import BatchSources
     from .bulk_audit import Audited
+    from .fetched_batches import BatchSource
 
 _TABLE_SUFFIXES: Final = (*TABLE_SUFFIXES, ".parquet", ".arrow")
 
@@ -45,6 +47,8 @@ class DataSetAuditor:
 
     auditor: BatchAuditor
     proofs: ProofReader | None = None
+    sources: BatchSources | None = None
+    """Gives each folder of a fetched batch its remembered node and network. Other images never get those."""
     on_start: Callable[[Contents], object] = lambda _contents: None
     """Called with each batch folder, and with the rest, before its images are read."""
     on_batch: Callable[[BatchAudit], object] = lambda _found: None
@@ -75,18 +79,38 @@ class DataSetAuditor:
         async with _opened(path) as data_set:
             folder = data_set.only_batch()
             proofs = await in_thread(self._read_proofs, data_set)
-            return await self.auditor.audit(await self._batch_of(folder, proofs, is_only=True), folder)
+            return await self._audit_batch(folder, *await self._batch_of(folder, proofs, is_only=True))
 
     def _read_proofs(self, data_set: DataSet) -> list[RegisteredBatch]:
         return [] if self.proofs is None else self.proofs.read(data_set)
 
     async def _batch_of(
         self, folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only: bool
-    ) -> RegisteredBatch:
+    ) -> tuple[RegisteredBatch, BatchSource | None]:
         auditor = self.auditor
         if auditor.client is None:
-            return await in_thread(lambda: choose_proof(folder, proofs, is_only=is_only))
-        return await find_folder_batch(auditor.client, folder, trusted=auditor.trusted, keeper=auditor.keeper)
+            return await in_thread(lambda: choose_proof(folder, proofs, is_only=is_only)), None
+        sources, named = self.sources, await in_thread(named_in, folder)
+        if sources and named and (source := await sources.remembered(named.batch, named.network_id)):
+            async with sources.connect(source) as client:
+                batch = await find_folder_batch(
+                    client, folder, trusted=source.network, keeper=sources.keeper(source)
+                )
+            # The folder's files can name the fetched batch and still lead to another one.
+            if batch.id == source.batch:
+                return batch, source
+        batch = await find_folder_batch(
+            auditor.client, folder, trusted=auditor.trusted, keeper=auditor.keeper
+        )
+        return batch, None
+
+    async def _audit_batch(
+        self, folder: Contents, batch: RegisteredBatch, source: BatchSource | None
+    ) -> BatchAudit:
+        if self.sources is None:
+            return await self.auditor.audit(batch, folder)
+        async with self.sources.auditor(self.auditor, source) as auditor:
+            return await auditor.audit(batch, folder)
 
     async def _audit(self, data_set: DataSet) -> DataSetAudit:
         proofs = await in_thread(self._read_proofs, data_set)
@@ -114,10 +138,10 @@ class DataSetAuditor:
                 raise _no_image(rest)
         batches, in_batches = [], Listing()
         while found:  # each folder's tables are dropped when it is done
-            folder, batch = found.pop(0)
+            folder, (batch, source) = found.pop(0)
             await in_thread(folder.scan, rest)
             self.on_start(folder)
-            batches.append(await self.auditor.audit(batch, folder))
+            batches.append(await self._audit_batch(folder, batch, source))
             self.on_batch(batches[-1])
             if rest is not None and folder.location is not None:
                 in_batches.add(folder, folder.location.prefix)

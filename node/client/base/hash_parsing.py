@@ -6,6 +6,8 @@ import re
 from typing import Final
 
 HASH_DIGITS: Final = 64
+SHORT_ID_DIGITS: Final = 12
+"""The fewest digits by which a batch can be named."""
 _PREFIX: Final = re.compile(r"^(0x|sha-?256:)+", re.IGNORECASE)
 _INVISIBLE: Final = re.compile(r"[\s\ufeff\u200b\udcfe\udcff]")
 """Matches whitespace and byte-order marks. The last two are the mark of UTF-16, as `$(cat FILE)` passes it."""
@@ -16,6 +18,12 @@ def parse_hash(text: str) -> bytes | None:
     """Parse 64 hex digits into 32 bytes, ignoring whitespace and a `0x` or `sha256:` prefix. Return None if invalid."""
     digits = _digits(text)
     return bytes.fromhex(digits) if _DIGITS.fullmatch(digits) else None
+
+
+def parse_short_id(text: str) -> str | None:
+    """Return the start of an id in lower case, or None unless it has 12 to 63 hex digits. An ellipsis may follow."""
+    digits = _digits(text).rstrip("….").lower()
+    return digits if re.fullmatch(f"[0-9a-f]{{{SHORT_ID_DIGITS},{HASH_DIGITS - 1}}}", digits) else None
 
 
 def hash_fault(text: str) -> str:

@@ -1,10 +1,13 @@
-"""Makes the link to a batch at a node."""
+"""Makes and reads the names by which people pass a batch on: its link, its id, and the start of its id."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....media.dataset.link import BatchLink, is_public_address
+from ....media.dataset.link import BatchLink, is_public_address, parse_link
+from .errors import NotFoundError, UsageError
+from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
+from .node_url import without_credentials
 
 if TYPE_CHECKING:
     from .low_level_client import NodeApi
@@ -16,3 +19,44 @@ async def batch_link(client: NodeApi, batch_id: bytes) -> BatchLink:
     public = status.content.get("public_url")
     node = public.rstrip("/") if isinstance(public, str) and is_public_address(public) else client.api
     return BatchLink(node=node, batch=batch_id, network=status.network_id)
+
+
+def read_link(text: str) -> BatchLink:
+    """Read the link to a batch, for `NodeClient.fetch` and `audit_batch`. Raise UsageError if it is invalid."""
+    try:
+        return parse_link(text)
+    except ValueError as error:
+        raise UsageError(
+            f"{without_credentials(text)[:300]!r} is not the link to a batch: {error}",
+            advice="copy the whole link from the batch's page",
+        ) from error
+
+
+async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
+    """Return a batch's id, given the id or its start, which the node completes.
+
+    Raises:
+        UsageError: the text is neither, or several batches have this start.
+        NotFoundError: no batch has this start.
+    """
+    text = given if isinstance(given, str) else given.hex()
+    if (whole := parse_hash(text)) is not None:
+        return whole
+    if (start := parse_short_id(text)) is None:
+        raise UsageError(
+            f"{text[:80]!r} is not the id of a batch, of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: "
+            f"{hash_fault(text)}",
+            advice="`facechain list` shows a node's data sets with their ids",
+        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+    ids = sorted({found for found in await client.batch_ids(start) if found.hex().startswith(start)})
+    if not ids:
+        raise NotFoundError(
+            f"the node at {client.api} has no batch whose id starts with {start}",
+            advice=f"check the id and the node; the hash of an image needs all {HASH_DIGITS} digits",
+        )
+    if len(ids) > 1:
+        raise UsageError(
+            f"several batches start with {start}, such as {ids[0].hex()} and {ids[1].hex()}",
+            advice="give the whole id or the link",
+        )
+    return ids[0]

@@ -11,6 +11,7 @@ from ....media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard,
 from ....media.dataset.layout import IMAGES, is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import CLUSTER, FILE_NAME, image_stem, read_metadata, write_metadata
+from ....media.dataset.title import title_of
 from ....media.files.file_names import is_litter
 from ....media.files.temporary import is_temporary
 from ..auditing.batch_labels import ChainLabels
@@ -35,19 +36,21 @@ def registration_of(batch: RegisteredBatch) -> FolderRegistration:
     )
 
 
+def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
+    """Return whether this batch was fetched into a folder before."""
+    named = read_registration(folder)
+    if named is None or is_produced_folder(folder):
+        return False
+    return (named.network_id, named.batch) == (registration.network_id, registration.batch)
+
+
 def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     """Prepare a new or empty folder, or one into which this batch was fetched before. Refuse any other."""
     folder.mkdir(parents=True, exist_ok=True)
-    named = read_registration(folder)
-    is_same = named is not None and (named.network_id, named.batch) == (
-        registration.network_id,
-        registration.batch,
-    )
-    is_continued = is_same and not is_produced_folder(folder)
     in_the_way = (
         path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
     )
-    if not is_continued and (name := min(in_the_way, default=None)) is not None:
+    if not holds_fetched(folder, registration) and (name := min(in_the_way, default=None)) is not None:
         raise RefusedError(
             f"{folder} is not empty, since it has {name}, and this batch was not fetched into it",
             advice="choose another folder",
@@ -101,6 +104,8 @@ def write_data_set(
     kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
     card = DataCard(
         title=f"{len(names):,} images, registered as {kinds}",
+        batch_title=title_of(provenance),
+        author=provenance.author_name or provenance.author.hex(),
         images_hash=batch.id,
         model=None if provenance.model is None else provenance.model.stage,
         terms=registration.terms,

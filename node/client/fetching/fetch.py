@@ -18,6 +18,7 @@ from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.people import PERSON, PERSON_ID
+from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
@@ -27,19 +28,23 @@ from ..auditing.audit import audit_hash
 from ..auditing.batch_labels import ChainLabels
 from ..auditing.batch_member_audit import is_proven_gone
 from ..auditing.batch_proof_files import ProofReader
+from ..auditing.fetched_batches import FetchedBatches
 from ..auditing.registered_batch import portable_evidence, read_registered_batch
 from ..auditing.trust_store import read_network, trust_store
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
 from .authors_labels import AuthorsLabels, gather_labels
 from .data_set_files import claim_folder, registration_of, write_data_set
+from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
 from .results import FetchedBatch
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ....media.dataset.link import BatchLink
     from ....media.dataset.published_labels import PublishedLabels
+    from ..auditing.batch_sources import BatchSources
     from ..auditing.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
     from ..submitting.delivery import Progress
@@ -59,10 +64,32 @@ class BatchWithdrawn(RefusedError):
     exit_code = ExitCode.WITHDRAWN
 
 
+async def fetch_and_remember(
+    sources: BatchSources,
+    batch: BatchLink | bytes | str,
+    folder: Path | None,
+    *,
+    count: int | None,
+    on_progress: Progress,
+) -> FetchedBatch:
+    """Fetch the batch that a link or an id names, and remember its node and network for later audits."""
+    source = await sources.find(batch)
+    async with sources.connect(source) as client:
+        found = await fetch_batch(
+            client, source.batch, folder, keeper=sources.keeper(source), count=count, on_progress=on_progress
+        )
+    try:
+        await in_thread(FetchedBatches(sources.data_dir.fetched).remember, replace(source, batch=found.batch))
+    except OSError as error:
+        warning = f"cannot write to {sources.data_dir.fetched} ({error.strerror}), so an audit needs --api and --trust-network"
+        found = replace(found, warnings=(*found.warnings, warning))
+    return replace(found, network_from_link=source.is_from_link)
+
+
 async def fetch_batch(
     client: NodeApi,
     batch_id: bytes,
-    folder: Path,
+    folder: Path | None,
     *,
     keeper: TrustStore | None,
     on_progress: Progress,
@@ -72,12 +99,13 @@ async def fetch_batch(
     trusted = None if keeper is None else keeper.network_id
     batch = await read_registered_batch(client, batch_id, trusted=trusted, keeper=keeper)
     _check_available(batch)
+    folder = await in_thread(default_folder, batch) if folder is None else Path(folder)
     return await _fill(folder, batch, client, keeper, count=count, on_progress=on_progress)
 
 
 def restore_batch(
     proof: Path | bytes,
-    folder: Path,
+    folder: Path | None = None,
     *,
     count: int | None = None,
     network: Path | str | None = None,
@@ -109,8 +137,9 @@ def restore_batch(
             f"batch {batch.id.hex()} cannot be made from its proof: {error.message}",
             advice="fetch it from a node",
         ) from error
-    batch = _with_known_withdrawals(batch, Path(folder), reader)
-    return run_offline(_fill(Path(folder), batch, None, keeper, count=count, on_progress=on_progress))
+    folder = default_folder(batch) if folder is None else Path(folder)
+    batch = _with_known_withdrawals(batch, folder, reader)
+    return run_offline(_fill(folder, batch, None, keeper, count=count, on_progress=on_progress))
 
 
 def _with_known_withdrawals(batch: RegisteredBatch, folder: Path, reader: ProofReader) -> RegisteredBatch:
@@ -222,6 +251,7 @@ def _result(
         model=None if model is None else model.stage.name,
         names_portraits=names_portraits(batch.provenance),
         terms=registration.terms,
+        title=title_of(batch.provenance),
         registration=batch.result,
         registered=len(batch),
         downloaded=files.counts[Origin.DOWNLOADED],
@@ -241,7 +271,7 @@ def _result(
 
 
 def _check_available(batch: RegisteredBatch, *, is_offline: bool = False) -> None:
-    advice = "name the network's genesis file or id with --trust-network; if you did, ask another node"
+    advice = "give the batch's whole link, or name the network's genesis file or id with --trust-network; if you did, ask another node"
     for reason in batch.reasons:
         if reason.cause is Cause.UNVOUCHED:
             raise NoTrustAnchor(

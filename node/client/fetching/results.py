@@ -52,6 +52,10 @@ class FetchedBatch:
     """The number of images that were left out because only the first ones were asked for."""
     awaits_checkpoint: bool = False
     """Whether no checkpoint covers the batch yet, so that other machines need headers to verify the folder's proof."""
+    title: str | None = None
+    """What the author calls the batch. It proves nothing."""
+    network_from_link: bool = False
+    """Whether the network, and so the author's name, is known only from a link."""
 
     @property
     def images(self) -> int:

@@ -52,6 +52,7 @@ ITEMS: Final = (
     BackupItem(name="outbox"),
     BackupItem(name="votes"),
     BackupItem(name="audits"),
+    BackupItem(name="fetched"),
 )
 
 _DATABASE: Final = ".sqlite"
