@@ -3,7 +3,7 @@
 ONNX Runtime runs the detector and the painter faster than OpenCV does. There is no fallback to OpenCV, because
 every network would then have two ways to run.
 
-The package is imported with the first network, so a node never loads it, and its telemetry is turned off before
+The package is imported with the first network, so a node starts without it. Its telemetry is turned off before
 that. A program that imports `onnxruntime` earlier must set `ORT_DISABLE_TELEMETRY=1` itself, since this module
 can then only turn off the later events.
 """

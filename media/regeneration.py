@@ -1,7 +1,7 @@
-"""Runs the built-in generator `portraits` on an auditor's machine, to generate registered images again.
+"""Runs the built-in generator `portraits` to regenerate registered images, for an auditor or a node.
 
-Its sums are exact, so every processor gives the same pixels. The client library may not import `gan`, so this module
-reads the generator's file as data, and runs it only if it has the known hash. A node never imports this module.
+Its sums are exact, so every processor gives the same pixels. The package `node` may not import `gan`, so this module
+reads the generator's file as data, and runs it only if it has the known hash.
 """
 
 from __future__ import annotations

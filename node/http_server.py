@@ -30,6 +30,7 @@ from .api.upload_cleanup import sweep_uploads
 from .explorer.page_helpers import not_found_as_page
 from .explorer.pages import add_pages
 from .explorer.thumbnails import THUMBNAILS
+from .image_store.regenerated_portraits import RegeneratedPortraits
 from .image_store.unservable_files import WithheldFiles
 from .proofs.absence import AbsenceProver
 from .proofs.checkpoint_chain import LinkProver
@@ -161,20 +162,8 @@ class ApiServer:
         """
         listening = await self._listen()
         config = self._config
-        objects = None
-        if config.objects is not None:
-            objects = await asyncio.to_thread(
-                ImageFileStore.open,
-                config.objects,
-                quota_bytes=config.object_quota_bytes,
-                fetched=None if config.images is None else config.images.fetched,
-                hidden=WithheldFiles(self._node.chain) if config.images is None else config.images.hidden,
-                files=None if config.images is None else config.images.uploaded,
-                max_file_bytes=config.object_bytes_max,
-            )
-            if config.on_demand is not None:
-                objects.is_at_peer = config.on_demand.expects
         reader, links = SnapshotReader(self._node.chain), LinkProver(config.links)
+        objects = await asyncio.to_thread(self._open_images, reader)
         self._context = ApiContext(
             node=self._node,
             config=config,
@@ -213,6 +202,26 @@ class ApiServer:
         if config.marking is not None and not config.detect_only:
             await config.marking.resume(_own_url(listening), config.token, self._context.references)
         return self
+
+    def _open_images(self, reader: SnapshotReader) -> ImageFileStore | None:
+        config, folders = self._config, self._config.images
+        if config.objects is None:
+            return None
+        hidden = WithheldFiles(self._node.chain) if folders is None else folders.hidden
+        objects = ImageFileStore.open(
+            config.objects,
+            quota_bytes=config.object_quota_bytes,
+            fetched=None if folders is None else folders.fetched,
+            hidden=hidden,
+            files=None if folders is None else folders.uploaded,
+            max_file_bytes=config.object_bytes_max,
+        )
+        objects.portraits = RegeneratedPortraits(self._node.chain, reader.batches, hidden)
+        if folders is not None:
+            folders.on_erased.append(objects.portraits.forget)
+        if config.on_demand is not None:
+            objects.is_at_peer = config.on_demand.expects
+        return objects
 
     async def _listen(self) -> socket.socket:
         host, port = self._config.host, self._config.port

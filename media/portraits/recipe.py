@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.model_terms import generation_details, has_declared_origin
-from ...consensus.statement import ABSENT, seed_commitment
+from ...consensus.audit.model_terms import DECLARED_ORIGIN, generation_details, has_declared_origin
+from ...consensus.enums_and_permissions import Kind, StageType
+from ...consensus.payloads import ImageBatch, Stage
+from ...consensus.statement import ABSENT, Statement, seed_commitment
 from ..errors import ConfigError, ExplainedError
 from .options import PortraitOptions
 
@@ -65,7 +69,34 @@ def portrait_recipe(provenance: Provenance, seed: bytes | None) -> PortraitRecip
     check_generated(provenance)
     if not names_portraits(provenance):
         raise CannotRegenerate("the model is not the built-in `portraits`")
-    seed, details = checked_seed(provenance, seed), generation_details(provenance)
+    return _recipe(checked_seed(provenance, seed), generation_details(provenance))
+
+
+def published_recipe(batch: Statement, find: Callable[[bytes], Statement | None]) -> PortraitRecipe | None:
+    """Return what `portrait_recipe` gives an auditor of a public batch, or None. It is for a node, which needs no proof.
+
+    `find` returns the statement with an id from the node's own chain.
+    """
+    from ...consensus.audit.counting_statements import lineage
+
+    def stage(reference: bytes) -> Statement | None:
+        found = find(reference)
+        return found if found is not None and found.kind is Kind.STAGE else None
+
+    header = batch.header.batch
+    model = stage(header.model) if header is not None and header.public and header.micro_batch else None
+    if model is None or Stage.decode(model.payload).artifact != PORTRAITS_SHA256:
+        return None
+    stages = (Stage.decode(item.payload) for item in map(stage, lineage(batch, stage)) if item is not None)
+    details = next((dict(item.details) for item in stages if item.stage_type is StageType.GENERATION), {})
+    seed = ImageBatch.decode(batch.payload).seed
+    if seed is not None and DECLARED_ORIGIN not in details.items():
+        with suppress(CannotRegenerate):
+            return _recipe(seed, details)
+    return None
+
+
+def _recipe(seed: bytes, details: Mapping[str, str]) -> PortraitRecipe:
     if "sampling" not in details:
         raise CannotRegenerate("the evidence does not show the options with which the batch was generated")
     try:

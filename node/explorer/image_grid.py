@@ -150,5 +150,5 @@ def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: Ima
 
 
 def is_held(objects: ImageFileStore | None, digest: bytes) -> bool:
-    """Return whether this node has or can fetch the image file with this hash, unencrypted and not hidden."""
+    """Return whether this node can show the image with this file hash: from its own file, a peer's, or a seed."""
     return objects is not None and objects.can_show(digest)

@@ -1,11 +1,13 @@
-"""Generates, caches and serves thumbnails of the registered images that this node stores."""
+"""Generates, caches and serves thumbnails of the registered images that this node stores or can regenerate."""
 
 from __future__ import annotations
 
 import asyncio
 import io
-from collections.abc import Collection
+import time
+from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -19,6 +21,8 @@ from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.parameters import path_hash
 from ..api.base.upload_decoding_queue import UploadDecoder
 from ..api.handlers.server_config_and_context import CONTEXT, context_of
+from ..image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+from ..wire.session_rules import TokenBucket
 
 SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
@@ -33,6 +37,10 @@ JPEG_QUALITY: Final = 82
 KEPT_BYTES: Final = 16 << 20
 WAITING_MAX: Final = 200
 """Maximum number of thumbnail requests waiting to be generated. Further requests get 503."""
+PORTRAITS_PER_MINUTE: Final = 900
+"""Most portraits that are regenerated for all visitors together, which takes about a quarter of one core."""
+PORTRAITS_WAITING_MAX: Final = 128
+"""A portrait waits for its turn only behind fewer requests than this, which leaves room for stored images."""
 
 CACHE: Final = "private, max-age=3600"
 """Cache-Control value for thumbnails. It is short-lived, because an operator may hide an image later."""
@@ -75,6 +83,8 @@ class Thumbnails:
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     uploads: UploadDecoder = field(default_factory=UploadDecoder)
     """The node's decoder for uploaded images, shared here so that only one large image is decoded at a time."""
+    _drawing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _draws: TokenBucket = field(default_factory=lambda: TokenBucket(PORTRAITS_PER_MINUTE, time.monotonic()))
 
     async def get(
         self, objects: ImageFileStore, digest: bytes, fetched: bytes | None = None
@@ -92,21 +102,40 @@ class Thumbnails:
             self._kept[digest] = kept  # mark as most recently used
             is_held = fetched is not None or await loop.run_in_executor(None, objects.__contains__, digest)
             return kept if is_held else None
-        if self._waiting >= WAITING_MAX:
-            raise ApiProblem(
-                503,
-                "busy",
-                f"the node is busy making {WAITING_MAX} thumbnails; try again",
-                headers={"Retry-After": "1"},
-            )
-        self._waiting += 1
-        try:
+        with self._queued(WAITING_MAX):
             made = await self._make(objects, digest, fetched)
-        finally:
-            self._waiting -= 1
         if made is not None:
             self._keep(digest, made)
         return made
+
+    async def draw(self, portraits: RegeneratedPortraits, portrait: Portrait) -> Thumbnail | None:
+        """Return the thumbnail of a regenerated portrait, or None if its seed does not give the registered pixels.
+
+        Above the rate limit a request waits, because a browser does not ask for an image twice.
+
+        Raises:
+            ApiProblem: 503 `busy`, if too many requests are waiting.
+        """
+        loop = asyncio.get_running_loop()
+        if (pixels := portraits.cached(portrait)) is None:
+            with self._queued(PORTRAITS_WAITING_MAX):
+                async with self._drawing:
+                    while portraits.cached(portrait) is None and not self._draws.take(time.monotonic()):  # noqa: ASYNC110 - it waits for time, not for an event
+                        await asyncio.sleep(self._draws.seconds_until_next(time.monotonic()))
+                    pixels = await loop.run_in_executor(self._thread, portraits.pixels, portrait)
+        with self._queued(WAITING_MAX):
+            return None if pixels is None else await loop.run_in_executor(self._thread, small_copy, pixels)
+
+    @contextmanager
+    def _queued(self, limit: int) -> Iterator[None]:
+        if self._waiting >= limit:
+            message = f"the node is busy making {self._waiting} thumbnails; try again"
+            raise ApiProblem(503, "busy", message, headers={"Retry-After": "1"})
+        self._waiting += 1
+        try:
+            yield
+        finally:
+            self._waiting -= 1
 
     async def _make(self, objects: ImageFileStore, digest: bytes, fetched: bytes | None) -> Thumbnail | None:
         loop = asyncio.get_running_loop()
@@ -140,17 +169,26 @@ THUMBNAILS: Final[web.AppKey[Thumbnails]] = web.AppKey("thumbnails", Thumbnails)
 
 async def thumbnail(request: web.Request) -> web.Response:
     """Handle `GET /thumbnail/{hash}`: return the thumbnail of an image by its file hash."""
-    digest, objects = path_hash(request, "hash"), context_of(request).objects
-    made = None if objects is None else await request.app[THUMBNAILS].get(objects, digest)
-    if (
-        made is None
-        and objects is not None
-        and (data := await context_of(request).image_file(digest, encrypted=False))
-    ):
-        made = await request.app[THUMBNAILS].get(objects, digest, data)
+    digest = path_hash(request, "hash")
+    made = await _find_thumbnail(request, digest)
     if made is None:
         raise not_found("object-not-available", "this node does not show that image", got=digest.hex())
     return web.Response(body=made.data, content_type=made.media_type, headers={"Cache-Control": CACHE})
+
+
+async def _find_thumbnail(request: web.Request, digest: bytes) -> Thumbnail | None:
+    """Try the stored file, then the built-in generator, and then the peers."""
+    context, thumbnails = context_of(request), request.app[THUMBNAILS]
+    if (objects := context.objects) is None:
+        return None
+    if made := await thumbnails.get(objects, digest):
+        return made
+    portraits = objects.portraits
+    portrait = None if portraits is None else await context.reader.run(lambda: portraits.to_show(digest))
+    if portraits and portrait and (made := await thumbnails.draw(portraits, portrait)):
+        return made
+    data = await context.image_file(digest, encrypted=False)
+    return None if data is None else await thumbnails.get(objects, digest, data)
 
 
 def add_thumbnails(app: web.Application) -> None:

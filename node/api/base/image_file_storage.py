@@ -23,6 +23,7 @@ from ....media.pixels.frames import check_image, is_intact_png
 from ....media.system.resources import usable_cores
 from ...image_store.fetched_cache import FetchedImages
 from ...image_store.operator_hidden import HiddenImages
+from ...image_store.regenerated_portraits import RegeneratedPortraits
 from ...image_store.s3_bucket import StorageUnavailable
 from ...image_store.uploaded import UploadedFiles
 from ...keys.image_encryption import MAGIC, is_encrypted_image
@@ -105,6 +106,8 @@ class ImageFileStore:
         self._is_warned = self._is_refusing = False
         self.is_at_peer: Callable[[bytes], bool] = lambda _digest: False
         """Returns whether a missing published file can probably be fetched on demand."""
+        self.portraits: RegeneratedPortraits | None = None
+        """Stands in for the missing files of public portraits, in pages and comparisons."""
         self.promises = 0
         """Counts the times that a client may have been told "this node already has your file".
 
@@ -210,12 +213,20 @@ class ImageFileStore:
             return self.files.remove(digests)
 
     def can_show(self, digest: bytes) -> bool:
-        """Return whether an image is available and unencrypted, so that a web page can display it."""
+        """Return whether an image can be displayed: its file is available and unencrypted, or it can be regenerated."""
         try:
             head = self.get(digest, size=len(MAGIC))
         except StorageUnavailable:  # the page is still useful without the image
             return False
-        return self.is_at_peer(digest) if head is None else not is_encrypted_image(head)
+        if head is not None:
+            return not is_encrypted_image(head)
+        return self.is_regenerated(digest) or self.is_at_peer(digest)
+
+    def is_regenerated(self, digest: bytes) -> bool:
+        """Return whether pages show a regenerated portrait in place of the file with this hash."""
+        if self.portraits is None or self.holds(digest):
+            return False
+        return self.portraits.to_show(digest) is not None
 
     def put(self, digest: bytes, data: bytes) -> bool:
         """Verify and store an uploaded image. Return False if it was already stored.

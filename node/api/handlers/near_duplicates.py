@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ....media.matching.best_match import NOMINATED_MAX
-from ....media.matching.comparison import Comparison, compare_file, open_reference
+from ....media.matching.comparison import Comparison, compare, open_reference
 from ....media.pixels.pixel_hashing import Pixels
 from ....media.pixels.query_transforms import QueryHash
 from ....media.verdict.cutout_search import search_cutouts
@@ -55,15 +55,11 @@ async def _with_cutouts(context: ApiContext, pixels: Pixels, whole: VisualSearch
         return await context.reader.view(lambda snapshot: _nominate(snapshot, hashes, limit)[0])
 
     async def examine(item: Candidate, query: QueryHash) -> Candidate | None:
-        data = await context.file_to_compare(item.file_hash)
-        if data is None:
+        original = await _original(context, file_hash=item.file_hash, pixel_hash=item.pixel_hash)
+        if original is None:
             return None
-
-        def work() -> Comparison | None:
-            reference = open_reference(data, file_hash=item.file_hash, pixel_hash=item.pixel_hash)
-            return None if reference is None else compare_cutout(pixels, cutouts[query], reference)
-
-        return replace(item, comparison=await context.uploads.work(work))
+        comparison = await context.uploads.work(lambda: compare_cutout(pixels, cutouts[query], original))
+        return replace(item, comparison=comparison)
 
     return await search_cutouts(whole, list(cutouts), nominate, examine)
 
@@ -73,18 +69,39 @@ async def compare_registered(
 ) -> Comparison | None:
     """Compare an uploaded image's `pixels` with the registered image that has these hashes.
 
-    If this node cannot use the registered file itself, it uses the small copy that the image's author may
-    have uploaded for this purpose. Returns None if it has neither.
+    If this node can neither get nor regenerate that image, it uses the small copy that the image's author may
+    have uploaded for this purpose. Returns None if there is none.
     """
-    data = await context.file_to_compare(file_hash)
+    original = await _original(context, file_hash=file_hash, pixel_hash=pixel_hash)
 
     def work() -> Comparison | None:
-        comparison = compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
-        if comparison is None and context.references is not None:
-            return context.references.compare(pixels, file_hash)
-        return comparison
+        if original is not None:
+            return compare(pixels, original)
+        return None if context.references is None else context.references.compare(pixels, file_hash)
 
     return await context.uploads.work(work)
+
+
+async def _original(context: ApiContext, *, file_hash: bytes, pixel_hash: bytes) -> Pixels | None:
+    """Return a registered image's pixels: from the stored file, the built-in generator, or a peer's file.
+
+    The queue of uploads limits this use of the generator. The explorer's rate limit does not apply, so that its
+    visitors cannot change a verdict.
+    """
+
+    def regenerate() -> Pixels | None:
+        objects = context.objects
+        if objects is None or objects.portraits is None or objects.holds(file_hash):
+            return None
+        return objects.portraits.to_compare(file_hash=file_hash, pixel_hash=pixel_hash)
+
+    if (pixels := await context.uploads.work(regenerate)) is not None:
+        return pixels
+    if (data := await context.file_to_compare(file_hash)) is None:
+        return None
+    return await context.uploads.work(
+        lambda: open_reference(data, file_hash=file_hash, pixel_hash=pixel_hash)
+    )
 
 
 def _nominate(

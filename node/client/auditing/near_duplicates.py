@@ -1,7 +1,7 @@
 """Finds the registered original of a copied image, by a perceptual hash search on a node.
 
 The node only suggests candidates. Each file that it sends is checked against the registered hashes and
-compared locally.
+compared locally. A public portrait without a file is regenerated.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from ....media.matching.comparison import Comparison, compare, compare_file, ope
 from ....media.verdict.cutout_search import search_cutouts
 from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
 from ..base.asyncio_bridge import in_thread
+from .regenerated_originals import regenerate_original
 
 if TYPE_CHECKING:
     from ....media.pixels.pixel_hashing import Pixels
@@ -45,9 +46,7 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
 
     async def examine(item: Candidate) -> Candidate | None:
         compare_with = None if image.pixels is None else partial(compare, image.pixels)
-        return await in_thread(
-            _examine, compare_with, nominated[item], item, await client.image_object(item.file_hash)
-        )
+        return await _examine(client, compare_with, nominated[item], item)
 
     whole = await compare_nominated(
         list(nominated), examine, images=found.scanned, is_complete=found.is_complete
@@ -72,8 +71,7 @@ async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) ->
 
     async def examine(item: Candidate, query: QueryHash) -> Candidate | None:
         compare_with = partial(compare_cutout, pixels, cutouts[query])
-        data = files.pop(item.file_hash, None) or await client.image_object(item.file_hash)
-        return await in_thread(_examine, compare_with, query, item, data)
+        return await _examine(client, compare_with, query, item, files.pop(item.file_hash, None))
 
     return await search_cutouts(whole, list(cutouts), nominate, examine)
 
@@ -88,9 +86,12 @@ async def compare_registered(
 ) -> Comparison | None:
     """Download the registered image with these hashes, and return the result of comparing `pixels` with it visually.
 
-    Return None if the node does not send a file that has these hashes.
+    Return None if the node does not send a file that has these hashes, and the image cannot be regenerated.
     """
     data = await client.image_object(file_hash)
+    if data is None:
+        original = await regenerate_original(client, file_hash=file_hash, pixel_hash=pixel_hash)
+        return None if original is None else await in_thread(compare, pixels, original)
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
 
@@ -115,26 +116,34 @@ def _candidate(match: PerceptualMatch, reading: QueryHash) -> Candidate:
     )
 
 
-def _examine(
+async def _examine(
+    client: NodeApi,
     compare_with: Callable[[Pixels], Comparison | None] | None,
     reading: QueryHash,
     item: Candidate,
-    data: bytes | None,
+    data: bytes | None = None,
 ) -> Candidate | None:
     """Check a node's suggestion that the checked image is a copy of `item`, and add the comparison to it.
 
-    `data` is the registered file, if available. Return None if that file does not have the registered hashes,
-    or if the two images' perceptual hashes are too far apart.
+    `data` is the registered file, if it was already downloaded. Return None if that file does not have the
+    registered hashes, or if the two images' perceptual hashes are too far apart.
     """
     from ....media.pixels.perceptual_hashing import hamming, perceptual_hash
 
-    if data is None:
+    hashes = {"file_hash": item.file_hash, "pixel_hash": item.pixel_hash}
+    data = data or await client.image_object(item.file_hash)
+    regenerated = await regenerate_original(client, **hashes) if data is None else None
+    if data is None and regenerated is None:
         return item
-    reference = open_reference(data, file_hash=item.file_hash, pixel_hash=item.pixel_hash)
-    if (
-        reference is None
-        or (distance := hamming(reading.look, perceptual_hash(reference))) > reading.match_distance
-    ):
-        return None
-    comparison = None if compare_with is None else compare_with(reference)
-    return replace(item, distance=distance, recomputed=True, comparison=comparison)
+
+    def work() -> Candidate | None:
+        reference = regenerated if data is None else open_reference(data, **hashes)
+        if (
+            reference is None
+            or (distance := hamming(reading.look, perceptual_hash(reference))) > reading.match_distance
+        ):
+            return None
+        comparison = None if compare_with is None else compare_with(reference)
+        return replace(item, distance=distance, recomputed=True, comparison=comparison)
+
+    return await in_thread(work)

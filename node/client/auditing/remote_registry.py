@@ -88,7 +88,7 @@ class RemoteRegistry:
         """Download the registered image that may be this image's original, and compare the pixels of the two.
 
         Returns None if this image's pixels are not available, or if the node does not send the registered
-        file.
+        file and it cannot be regenerated.
         """
         if self.image.pixels is None:
             return None
