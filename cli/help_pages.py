@@ -3,10 +3,13 @@
 click prints all options of a command as one list, and describes a number in its own notation, as in
 `--count INTEGER RANGE … [x>=1]`. A command with many options is therefore a `SectionedCommand`, and
 `use_plain_help` makes every command describe its numbers in words. Neither changes how a command line is read.
+
+`--help` shows a whole page. Where that is longer than one screen, `-h` shows only what is usually needed.
 """
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -17,6 +20,11 @@ USUAL: Final = "Usual options"
 """The title of a command's first section."""
 OTHER: Final = "Other options"
 """The title of the last section, which has the options that no other section names, such as `--json`."""
+
+SCREEN_LINES: Final = 50
+"""The length of the longest page that `-h` prints on a terminal of 80 columns."""
+IS_BRIEF: Final = "facechain.help.is_brief"
+"""The key in click's `Context.meta` that says whether one screen of help was asked for."""
 
 LARGEST_SHOWN_LIMIT: Final = 100_000
 """A larger upper limit only says what fits into an integer, so the help leaves it out."""
@@ -41,13 +49,37 @@ class SectionedCommand(click.Command):
         super().__init__(*arguments, **settings)
         self.sections = sections
 
-    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write each section, and then the options that are in none."""
-        rows = {
+    def get_help(self, ctx: click.Context) -> str:
+        """Return the whole page or, for `-h`, the usual options with as much of the description as fits a screen."""
+        page, paragraphs = super().get_help(ctx), inspect.cleandoc(self.help or "").split("\n\n")
+        while ctx.meta.get(IS_BRIEF) and paragraphs and len(page.splitlines()) > SCREEN_LINES:
+            page = self._brief_page(ctx, "\n\n".join(paragraphs))
+            paragraphs.pop()
+        return page
+
+    def _brief_page(self, ctx: click.Context, description: str) -> str:
+        formatter, rows = ctx.make_formatter(), self._rows(ctx)
+        self.format_usage(ctx, formatter)
+        formatter.write_paragraph()
+        with formatter.indentation():
+            formatter.write_text(description)
+        with formatter.section(USUAL):
+            formatter.write_dl([rows[flag] for flag in self.sections[USUAL]])
+        self.format_epilog(ctx, formatter)
+        formatter.write_paragraph()
+        formatter.write_text(f"`{ctx.command_path} --help` shows all options.")
+        return formatter.getvalue().rstrip("\n")
+
+    def _rows(self, ctx: click.Context) -> dict[str, tuple[str, str]]:
+        return {
             option.opts[0]: row
             for option in self.get_params(ctx)
             if isinstance(option, click.Option) and (row := option.get_help_record(ctx))
         }
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write each section, and then the options that are in none."""
+        rows = self._rows(ctx)
         for title, flags in self.sections.items():
             with formatter.section(title):
                 formatter.write_dl([rows.pop(flag) for flag in flags])

@@ -17,6 +17,7 @@ import click
 
 from ..media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
 from .errors import ExitCode, report
+from .help_pages import IS_BRIEF, use_plain_help
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -40,10 +41,16 @@ _SECTIONS: Final = {
         "cli.testnet.commands:testnet": "Run a test network of several nodes on this machine.",
         "cli.completion:completion": "Print a shell completion script.",
     },
+    "Make synthetic faces (needs the extra 'generate')": {
+        "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
+        "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
+        "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
+    },
     "Check and register images": {
         "cli.registry.detect:detect": "Check whether an image is marked or registered as AI-generated.",
         "cli.registry.audit:audit": "Find out who registered an image, when, and from which model.",
         "cli.registry.verify:verify": "Check a proof file or a signed result offline.",
+        "cli.registry.list_data_sets:list_command": "List a node's published data sets, newest first.",
         "cli.registry.fetch:fetch": "Download a published batch as a data set, with its labels and card.",
         "cli.registry.submit:submit": "Register a batch of images on the chain.",
         "cli.registry.retract:retract": "Withdraw the registration of an image, a batch or a stage.",
@@ -76,14 +83,11 @@ _SECTIONS: Final = {
         "cli.access.encrypted_image_access:view": "Share encrypted batches with viewers.",
         "cli.access.checkpoint:checkpoint": "Sign checkpoints, which make blocks final.",
     },
-    "Make synthetic faces (needs the extra 'producer')": {
+    "Train and evaluate generators (training needs the extra 'producer')": {
         "cli.production.crop:crop": "Find, align and crop the faces in photographs, for training.",
         "cli.production.train:train": "Train a generator on real faces.",
         "cli.production.train_anonymizer:train_anonymizer": "Train the networks that replace faces in photographs.",
         "cli.production.evaluate:evaluate": "Measure the quality of a generator against held-out people.",
-        "cli.production.generate:generate": "Generate synthetic faces as PNG files.",
-        "cli.production.cluster_faces:cluster": "Sort faces into clusters by mini-batch k-means.",
-        "cli.production.produce:produce": "Generate, filter, cluster and register a batch of faces.",
         "cli.production.privacy_report:privacy_report": "Test whether a generator or a set reveals real people.",
         "cli.production.expression:expression": "Recognise facial expressions.",
         "cli.production.ablation:ablation": "Repeat the paper's ablation study on a small budget.",
@@ -93,11 +97,30 @@ _SECTIONS: Final = {
 """The sections of the help page. Each maps the `module:function` of its commands to their one-line summaries."""
 
 COMMANDS: Final = {
-    target.partition(":")[2].replace("_", "-"): CommandEntry(section=section, target=target, summary=summary)
+    target.partition(":")[2].removesuffix("_command").replace("_", "-"): CommandEntry(
+        section=section, target=target, summary=summary
+    )
     for section, summaries in _SECTIONS.items()
     for target, summary in summaries.items()
 }
 """All subcommands by name, in the order of the help page. Import paths are relative to the package `facechain`."""
+
+_FIRST_SCREEN: Final = {
+    "Try it, or run a node": ("demo", "testnet", "node"),
+    "Publish a data set": ("produce", "submit"),
+    "Get a data set and prove it": ("list", "fetch", "audit"),
+    "Work with other images": ("detect", "mark", "anonymize"),
+}
+"""The commands that `facechain -h` shows."""
+
+_CHECKING: Final = """\b
+To check an image, use:
+  detect  to learn whether it is AI-generated (start here)
+  audit   to learn who registered it, and to save a proof file
+  verify  to check such a proof file, without a node
+  read    to see only the marks in the file itself, without a node
+
+Every option can also be an environment variable, as in FACECHAIN_NODE_START_PEERS."""
 
 SPELLINGS: Final = {"anonymise": "anonymize"}
 """Maps alternative spellings, which the help does not list, to command names."""
@@ -108,6 +131,11 @@ ON_WINDOWS: Final = ("detect", "audit", "verify", "read", "mark", "certificate",
 
 class LazyGroup(click.Group):
     """A click group that imports each subcommand in `COMMANDS` on first use."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Note which form of help is wanted, since click takes `-h` and `--help` for the same option."""
+        ctx.meta[IS_BRIEF] = "--help" not in args
+        return super().parse_args(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the command names in the order of the help page."""
@@ -152,16 +180,21 @@ class LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands on the help page, section by section, without importing them."""
-        for section in _SECTIONS:
-            rows = [(name, entry.summary) for name, entry in COMMANDS.items() if entry.section == section]
-            with formatter.section(section):
-                formatter.write_dl(rows)
+        is_brief = ctx.meta.get(IS_BRIEF)
+        whole = {
+            title: tuple(name for name in COMMANDS if COMMANDS[name].section == title) for title in _SECTIONS
+        }
+        for title, names in (_FIRST_SCREEN if is_brief else whole).items():
+            with formatter.section(title):
+                formatter.write_dl([(name, COMMANDS[name].summary) for name in names])
+        formatter.write_paragraph()
+        formatter.write_text(
+            f"`facechain --help` shows all {len(COMMANDS)} commands." if is_brief else _CHECKING
+        )
 
 
 def load(entry: CommandEntry) -> click.Command:
     """Import and return the click command that `entry` names."""
-    from .help_pages import use_plain_help
-
     module, _, attribute = entry.target.partition(":")
     command = getattr(import_module(f"{__package__.rpartition('.')[0]}.{module}"), attribute)
     if not isinstance(command, click.Command):
@@ -199,20 +232,11 @@ def print_version(context: click.Context, _option: click.Parameter, asked: bool)
 )
 @click.option("--debug", is_flag=True, show_envvar=True, help="Show the traceback of an error.")
 def facechain(debug: bool) -> None:  # noqa: FBT001 - click passes options by keyword
-    """Register synthetic images on a shared ledger, check their origin, and anonymise photographs.
+    """Make synthetic faces, register them on a shared ledger, and prove where an image came from.
 
     \b
     New here? `facechain demo` shows a network at work in about a minute.
     `facechain COMMAND -h` explains each command, with examples.
-
-    \b
-    To check an image, use:
-      detect  to learn whether it is AI-generated (start here)
-      audit   to learn who registered it, and to save a proof file
-      verify  to check such a proof file, without a node
-      read    to see only the marks in the file itself, without a node
-
-    Every option can also be an environment variable, as in FACECHAIN_NODE_START_PEERS.
     """  # noqa: D301 - click reads the backspace character as "do not wrap"
 
 

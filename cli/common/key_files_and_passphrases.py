@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ...node.client.base.hash_parsing import parse_hash
+from ...node.settings.data_dir import QUICK_WAY
 from ..errors import UsageError
 from .hexadecimal import read_hash
 from .output import say
@@ -159,7 +160,7 @@ def available_keys(data_dir: DataDir) -> str:
 
     names = Keystore(data_dir.keys).names()
     if not names:
-        return f"{data_dir.root} has no key, so create one with: facechain key new NAME"
+        return f"{data_dir.root} has no key, so create one with `facechain key new NAME`; {QUICK_WAY}"
     return f"{data_dir.root} has the key{'s' * (len(names) > 1)} {', '.join(names)}"
 
 

@@ -19,6 +19,7 @@ from ..common.options import (
 )
 from ..common.output import columns, emit, facts, say
 from ..errors import UsageError
+from ..help_pages import USUAL, SectionedCommand
 from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
@@ -98,11 +99,23 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--data", "--recognizer", "--sheet", "--folders-are-people"],
+        "Measuring": [
+            "--detector",
+            "--generated",
+            "--probes",
+            "--false-match-rate",
+            "--verifier",
+            "--device",
+        ],
+    },
     epilog=examples(
         "facechain privacy-report run --data faces.zip",
         "facechain privacy-report run --data faces.zip --generated 10000 --probes 20000 --json",
         "facechain privacy-report batch --data faces.zip --recognizer arcface.onnx",
-    )
+    ),
 )
 @click.argument("run", metavar="RUN|SET", type=click.Path(path_type=Path, exists=True))
 @path_option(

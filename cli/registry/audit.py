@@ -44,9 +44,8 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--api", "--trust-network", "--subset", "--proof", "--out", "--verbose"],
-        "Generating the image again": [
-            "--regenerate",
+        USUAL: ["--regenerate", "--api", "--trust-network", "--subset", "--proof", "--out", "--verbose"],
+        "Regenerating": [
             "--no-regenerate",
             "--generator",
             "--checkpoint",

@@ -16,6 +16,7 @@ from ..common.regeneration import regenerate_choice, regenerate_flags
 from ..common.trusted_certificate_options import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermark_options import trustmark_models_option
+from ..help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
     from ...media.marks.facts.trust_lists import TrustLists
@@ -23,6 +24,11 @@ if TYPE_CHECKING:
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--api", "--trust-network", "--trust", "--upload"],
+        "Further checks": ["--regenerate", "--no-regenerate", "--tsa-trust", "--trustmark-models"],
+    },
     epilog=examples(
         "facechain detect photo.jpg",
         "facechain detect downloads/ --json",

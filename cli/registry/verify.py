@@ -28,6 +28,7 @@ from ..common.progress import bars
 from ..common.regeneration import regenerate_choice, regenerate_flags
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
+from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.absence_proof import absence_json, absence_lines
 from ..output_formatting.audit import audit_lines, claim_json, judgement_json
 from ..output_formatting.evidence_checks import other_image_lines
@@ -39,6 +40,11 @@ if TYPE_CHECKING:
 
 
 @click.command(
+    cls=SectionedCommand,
+    sections={
+        USUAL: ["--network", "--regenerate", "--no-regenerate", "--subset", "--headers", "--verbose"],
+        "Role proofs and detection results": ["--height", "--signer", "--trust"],
+    },
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify faces/ --regenerate --network genesis.json",

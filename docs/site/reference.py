@@ -21,7 +21,7 @@ MARKER: Final = "<!-- `make reference` writes the rest of this page from the cod
 
 
 def commands() -> Iterator[str]:
-    """Yield a table of all commands, then the help of each, by the sections of `facechain -h`."""
+    """Yield a table of all commands, then the help of each, by the sections of `facechain --help`."""
     root = click.Context(
         facechain, info_name="facechain", terminal_width=HELP_COLUMNS, **facechain.context_settings
     )

@@ -26,6 +26,7 @@ from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from ...consensus.base.exit_codes import ErrorWithValues, ExitCode
 from ...consensus.base.signing import LedgerKey, NodeKey
 from ...media.system.users import real_uid
+from ..settings.data_dir import QUICK_WAY
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
 from .owner_only_files import create_private_file, make_private_directory, read_private_file
@@ -256,7 +257,7 @@ def _read(path: Path) -> str:
     except FileNotFoundError:
         raise KeyNotFound(
             f"key {path.stem!r} not found: there is no file {path}",
-            advice="list the keys with 'facechain key list', or create one with 'facechain key new'",
+            advice=f"list the keys with 'facechain key list', or create one with 'facechain key new'; {QUICK_WAY}",
         ) from None
     if len(content) > MAX_FILE_BYTES:
         raise KeyFileInvalid(f"{path} is not a key file: it is larger than {MAX_FILE_BYTES} bytes")

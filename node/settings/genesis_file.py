@@ -32,6 +32,7 @@ from ...consensus.params import (
 )
 from ...media.files.atomic_write import write_file
 from ...media.files.text_decoding import json_advice
+from .data_dir import QUICK_WAY
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"
@@ -41,7 +42,8 @@ SIGNATURE_BYTES: Final = 64
 BITS_BYTES: Final = 4
 MISSING_GENESIS_ADVICE: Final = (
     "pass your network's file with --genesis, or join with: facechain node start --genesis URL --network-id ID "
-    "--peers HOST (the network page of a node's explorer shows it), or create a network with: facechain network init"
+    "--peers HOST (the network page of a node's explorer shows it), or create a network with: facechain network init; "
+    + QUICK_WAY
 )
 FILE_MODE: Final = 0o644
 MAX_DIGITS: Final = 20

@@ -15,7 +15,9 @@ import time
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, Self
+from urllib.parse import urlsplit
 
+from ...settings.data_dir import QUICK_WAY
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
 from .responses import AnswerError
@@ -244,7 +246,7 @@ class NodeSession:
         except (ProtocolError, OSError) as error:
             raise UnreachableError(
                 f"could not reach the node at {self.api}: {_reason(error)}",
-                advice="start the node or check the address" + _proxy_note(),
+                advice="start the node or check the address" + _proxy_note() + _trial_note(self.api),
             ).with_values(expected="an answer", got=_reason(error)) from error
 
 
@@ -345,6 +347,11 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
             if (date := parsedate_tz(text)) is not None:
                 return max(0.0, mktime_tz(date) - time.time())
     return 1.0 if status == _TOO_MANY else None
+
+
+def _trial_note(url: str) -> str:
+    """Return how to get a node quickly, if the missing one was to be on this machine."""
+    return f"; {QUICK_WAY}" if urlsplit(url).hostname in {"127.0.0.1", "::1", "localhost"} else ""
 
 
 def _proxy_note() -> str:

@@ -51,8 +51,30 @@ def test_help_shows_each_option_once_and_in_plain_words(name: str) -> None:
         )
 
 
+@pytest.mark.parametrize("name", COMMANDS)
+def test_short_help_fits_one_screen_and_has_the_required_options(name, capsys, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    for context in contexts(load(COMMANDS[name])):
+        assert run([name, *context.command_path.split()[2:], "-h"]) == 0
+        page = capsys.readouterr().out
+        assert len(page.splitlines()) <= 50, context.command_path
+        assert "--help" in page
+        options = [item for item in context.command.params if isinstance(item, click.Option)]
+        assert all(f"  {item.opts[0]} " in page for item in options if item.required), context.command_path
+
+
+@pytest.mark.parametrize("arguments", [[], ["-h"]])
+def test_the_first_screen_has_the_main_commands(arguments, capsys, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    run(arguments)
+    page = "".join(capsys.readouterr())
+    assert len(page.splitlines()) <= 50
+    shown = re.findall(r"(?m)^  (\w+)  ", page)
+    assert shown[:8] == ["demo", "testnet", "node", "produce", "submit", "list", "fetch", "audit"]
+
+
 def test_the_program_prints_the_sections_in_order(capsys) -> None:
-    assert run(["node", "start", "-h"]) == 0
+    assert run(["node", "start", "--help"]) == 0
     page = capsys.readouterr().out
     assert re.findall(r"(?m)^(\w.*):$", page) == [USUAL, "Addresses", "Mining", "Settings and log", OTHER]
     assert f"{USUAL}:\n  --genesis" in page

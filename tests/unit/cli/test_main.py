@@ -31,7 +31,7 @@ def test_help_imports_nothing_heavy(arguments: list[str]) -> None:
 
 
 def test_help_lists_every_command(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run(["-h"]) == 0
+    assert run(["--help"]) == 0
     page = " ".join(capsys.readouterr().out.split())
     for name, entry in COMMANDS.items():
         assert f"{name} {entry.summary}" in page
