@@ -21,6 +21,8 @@ class ModelFacts:
     biases: tuple[str, ...]
     limits: tuple[str, ...]
     privacy: str
+    file_bytes: int | None = None
+    """The usual size of one image file."""
 
 
 _PRIVACY: Final = (

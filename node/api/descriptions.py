@@ -23,6 +23,12 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "`registrations` has the heights of those of the last 256 blocks that register images and are not final.",
     "get_upgrade": "`requests` are those made since the last decision.",
     "get_blocks": _NEXT_PAGE,
+    "get_data_sets": "Lists each published batch once all its parts are on the chain, 20 by default. Any author may "
+    "use any `title`, so show it only with the author. `download_bytes` is estimated from a few files. `width` and "
+    "`height_pixels` are null if the images differ in size. `removed_images` counts those that were withdrawn or "
+    "erased in this batch. A `pruned` batch must be fetched from another node. A word of `q` may also be the first "
+    "12 or more digits of an id or of an author's key. " + _NEXT_PAGE,
+    "get_batch_ids": "Returns at most 8 ids. The mempool counts only if nothing on the chain matches.",
     "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before.",
     "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",
     "get_batch_grants": "Lists the newest 1,000 grants, oldest first.",

@@ -378,6 +378,20 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_batch_clusters": record(
             batch=HEX, clusters=some(record(cluster=maybe(NUMBER), images=NUMBER, first=NUMBER))
         ),
+        "get_data_sets": record(
+            height=NUMBER,
+            total=NUMBER,
+            next_before=maybe(NUMBER),
+            data_sets=some(
+                record(
+                    id=HEX, short_id=TEXT, link=TEXT, parts=some(HEX), title=maybe(TEXT), author=HEX,
+                    author_name=maybe(TEXT), model=maybe(TEXT), terms=maybe(TEXT), images=NUMBER, width=maybe(NUMBER),
+                    height_pixels=maybe(NUMBER), download_bytes=maybe(NUMBER), result=TEXT, removed_images=NUMBER,
+                    pruned=FLAG, height=NUMBER, time_ms=NUMBER,
+                )
+            ),
+        ),
+        "get_batch_ids": record(ids=some(HEX)),
         "get_batch_parts": record(parts=some(HEX)),
         "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
         "get_batch_grants": record(

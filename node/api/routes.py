@@ -12,10 +12,12 @@ from ..wire.limits import BAN_SECONDS
 from .base.limits import (
     BAN_SECONDS_MAX,
     BLOCKS_PER_PAGE_MAX,
+    DATA_SETS_PER_PAGE_MAX,
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE_MAX,
     LOOK_BITS,
     LOOKS_FOUND_MAX,
+    SEARCH_CHARACTERS_MAX,
     STAGES_PER_PAGE_MAX,
 )
 from .base.route_types import Access, Handler, Query, Route
@@ -29,6 +31,7 @@ from .handlers import read_handlers as read
 from .handlers import register_images as images
 from .handlers import write_handlers as write
 from .handlers.bulk_downloads import post_download_objects
+from .handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
@@ -133,6 +136,26 @@ ROUTES: Final[tuple[Route, ...]] = (
         "A statement, its receipt and confirmations; binary if the request accepts application/octet-stream",
         answers=(JSON, OCTETS),
         errors=(404,),
+    ),
+    _get(
+        "/v1/datasets",
+        get_data_sets,
+        "The published data sets, newest first",
+        query=(
+            Query(
+                name="q",
+                about="words that must all be in the title, or in the name of the model or author",
+                pattern=f"^.{{0,{SEARCH_CHARACTERS_MAX}}}$",
+            ),
+            Query(name="before", about="`next_before` of the previous page", maximum=2**63 - 1),
+            Query(name="limit", about="most results to return", minimum=1, maximum=DATA_SETS_PER_PAGE_MAX),
+        ),
+    ),
+    _get(
+        "/v1/batch-ids",
+        get_batch_ids,
+        "The ids of batches, parts and groups that start with some digits",
+        query=(Query(name="prefix", about="at least 12 hex digits", pattern=PREFIX, required=True),),
     ),
     _get(
         "/v1/batches/by-root/{author}/{root}",

@@ -93,7 +93,7 @@ async def sweep_labels(
         old = held.intersection(labels.written_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS))
         stray = {batch for batch in old if chain.place_of(batch) is None}
         erased = {
-            batch for batch in held if any(map(chain.erasures_of, parts_of(chain, snapshot.groups, batch)))
+            batch for batch in held if any(map(chain.erasures_of, parts_of(chain, snapshot.catalogue, batch)))
         }
         suspects[first] = stray - before
         return labels.remove(stray & before | erased)

@@ -22,12 +22,12 @@ from ..api.views.accounts import role_entries
 from ..api.views.image_registrations import stage_summary
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
+from ..index.catalogue import Catalogue, CatalogueEntry
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
 from ..proofs.related_statements import RelatedStatements
 from ..proofs.revocation_status import RevocationReader
 from ..store.schema import Table
-from .batch_catalogue import Catalogue, CatalogueEntry
 from .image_grid import face_view, verified_indexes
 from .revocation_status import ImageStatuses
 

@@ -14,8 +14,8 @@ from ..api.base.error_responses import STATEMENT_NOT_FOUND, not_found
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
 from ..api.handlers.server_config_and_context import ApiContext, context_of
+from ..index.catalogue import Catalogue, CatalogueEntry
 from ..proofs.key_names import names_of
-from .batch_catalogue import Catalogue, CatalogueEntry
 from .gallery_data import Gallery, clusters_of, producers_view
 from .image_grid import Page as FacePage
 from .image_grid import add_revocation_status, face_view

@@ -10,9 +10,9 @@ from ...consensus.enums_and_permissions import StageType
 from ...consensus.proof_of_work import block_work
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.node_interface import NodePort
+from ..index.catalogue import Catalogue
 from ..store.record_runs.update_and_lookup import checked_live_runs
 from ..store.schema import Table
-from .batch_catalogue import Catalogue
 
 BLOCKS_CHARTED: Final = 60
 WAITING_LISTED: Final = 5

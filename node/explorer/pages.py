@@ -30,7 +30,6 @@ from ..api.views.statements import MempoolStatus, statement_view
 from ..proofs.revocation_status import RevocationReader
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
-from .batch_catalogue import Catalogue
 from .batch_labels import LabelCache
 from .block_list import BlockList
 from .check_upload_page import audit_form, audit_image
@@ -290,7 +289,7 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
 def add_pages(app: web.Application) -> None:
     """Add the explorer's pages, thumbnails and static files."""
     app[FIRST_PAGE] = HomePageCache()
-    app[CATALOGUE] = Catalogue()
+    app[CATALOGUE] = app[CONTEXT].reader.catalogue
     app[LABELS] = LabelCache()
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only

@@ -12,10 +12,10 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.accounts import role_entries
 from ..api.views.batch_parts import group_parts
+from ..index.catalogue import Catalogue
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from ..store.schema import Table
-from .batch_catalogue import Catalogue
 
 FOUND_MAX: Final = 20
 DIGITS: Final = 64

@@ -27,7 +27,7 @@ from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, r
 from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StateView
-from ...consensus.statement import ABSENT, Statement
+from ...consensus.statement import ABSENT, BatchHeader, Statement
 from ..index.chain_index import ChainReader, Place, RecordPlace
 from ..index.errors import RowDamaged
 from .key_names import names_of
@@ -140,6 +140,18 @@ class RevocationReader:
         elif found is not None:
             stages = self._stages_of_batch(found)
         return reasons_of_statement(self._facts(statement, stages), stage_type)
+
+    def result_of_batch(self, batch: bytes, header: BatchHeader) -> Result:
+        """Return whether a batch is verified, withdrawn or disputed, even if it was pruned.
+
+        This skips the model's measurements. They cannot change the result, and the search for them takes longer with
+        every batch of the model.
+        """
+        return result_of(reasons_of_statement(self._facts(batch, self.sources_of(header)), None))
+
+    def sources_of(self, header: BatchHeader) -> tuple[StageFact, ...]:
+        """Return the stages that a batch names, and those that they build on."""
+        return self._stages((header.model, header.clustering, header.filter), ABSENT)
 
     def _read_batch(self, place: Place) -> _BatchFacts | None:
         statement = self._chain.statement_at(place)

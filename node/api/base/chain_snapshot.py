@@ -19,7 +19,7 @@ from ....consensus.block import SealedHeader
 from ....consensus.params import Genesis
 from ....consensus.state import StateView
 from ...chain.active_chain import ChainState
-from ...index.batch_groups import GroupIndex
+from ...index.catalogue import Catalogue
 from ...index.chain_index import ChainReader
 from ...index.errors import RowDamaged
 from ...index.perceptual_index import HashIndex
@@ -106,7 +106,7 @@ class ChainSnapshot:
     commitments: WatermarkIndex = field(default_factory=WatermarkIndex)
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
-    groups: GroupIndex = field(default_factory=GroupIndex)
+    catalogue: Catalogue = field(default_factory=Catalogue)
     proposals: TipCache = field(default_factory=TipCache)
     is_quick: bool = False
     """Whether queries on this snapshot must be fast, reading only a few database rows.
@@ -160,7 +160,7 @@ class SnapshotReader:
         self._commitments = WatermarkIndex()
         self._hashes = HashIndex()
         self._files = FileStates()
-        self._groups = GroupIndex()
+        self.catalogue = Catalogue()
         self._proposals = TipCache()
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
         self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
@@ -238,7 +238,7 @@ class SnapshotReader:
                 commitments=self._commitments,
                 hashes=self._hashes,
                 files=self._files,
-                groups=self._groups,
+                catalogue=self.catalogue,
                 proposals=self._proposals,
                 is_quick=is_quick,
             )

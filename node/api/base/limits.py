@@ -156,6 +156,9 @@ EVENT_KEEPALIVE_SECONDS: Final = 15.0
 RETRY_AFTER_SECONDS: Final = 10
 """Value of the Retry-After header that clients get when this node is busy."""
 
+DATA_SETS_PER_PAGE: Final = 20
+DATA_SETS_PER_PAGE_MAX: Final = 100
+
 FACES_PER_PAGE: Final = 60
 """Number of images on one explorer page of a block or batch."""
 

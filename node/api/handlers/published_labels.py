@@ -67,7 +67,7 @@ def _decide(
     snapshot: ChainSnapshot, batch: bytes, waiting: dict[bytes, Statement]
 ) -> tuple[bytes, RecordedFile]:
     chain = snapshot.chain
-    parts = parts_of(chain, snapshot.groups, batch)
+    parts = parts_of(chain, snapshot.catalogue, batch)
     first, place = parts[0], chain.place_of(parts[0])
     pending = waiting[first].header if first in waiting else None
     header = pending if place is None else chain.header_at(place)[1]

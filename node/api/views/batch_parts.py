@@ -15,13 +15,13 @@ def group_parts(snapshot: ChainSnapshot, batch: bytes) -> tuple[bytes, ...]:
     """
     place = snapshot.chain.place_of(batch)
     if place is None:
-        return choose_parts(batch, snapshot.groups.members(snapshot.chain, batch))
+        return choose_parts(batch, snapshot.catalogue.members(snapshot.chain, batch))
     header = snapshot.chain.header_at(place)[1].batch
     if header is None:
         return ()
     if header.part_count == 1:
         return (batch,)
-    return choose_parts(header.group, snapshot.groups.members(snapshot.chain, header.group), batch)
+    return choose_parts(header.group, snapshot.catalogue.members(snapshot.chain, header.group), batch)
 
 
 def parts_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:

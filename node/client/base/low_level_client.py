@@ -184,6 +184,18 @@ class NodeApi(NodeSession):
         answer = await self.get(f"/v1/batches/by-root/{author.hex()}/{root.hex()}")
         return Fields.of("batches", answer).hashes("ids")
 
+    async def batch_ids(self, prefix: str) -> list[bytes]:
+        """Return the ids of the batches, parts and groups that start with `prefix`, of at least 12 hex digits.
+
+        Raises RefusedError if the node runs release 0.6.0 or an earlier one.
+        """
+        with needs_newer_node(self.api, "complete a short id", advice="give all 64 digits of the id"):
+            answer = await self.get("/v1/batch-ids", {"prefix": prefix})
+        ids = list(dict.fromkeys(Fields.of("batch ids", answer).hashes("ids")))
+        if others := [found.hex() for found in ids if not found.hex().startswith(prefix.lower())]:
+            raise AnswerError("batch ids", expected=f"ids that start with {prefix}", got=others[0])
+        return ids
+
     async def registrations(self, digest: bytes) -> tuple[Registration, ...]:
         """Return every registration of a pixel hash or file hash, oldest first."""
         return tuple(Registration.of(item) for item in await self._claims(digest))
@@ -506,6 +518,16 @@ class NodeApi(NodeSession):
     async def _download(self, path: str, query: Mapping[str, str] | None = None) -> bytes:
         content: bytes = await self._request("GET", path, query=query, octets=True)
         return content
+
+
+@contextmanager
+def needs_newer_node(api: str, task: str, *, advice: str) -> Iterator[None]:
+    """Turn the error for an unknown route into a RefusedError that names the cause."""
+    try:
+        yield
+    except NotFoundError as error:
+        message = f"the node at {api} cannot {task}: it runs release 0.6.0 or earlier, or only checks images"
+        raise RefusedError(message, advice=advice) from error
 
 
 @contextmanager

@@ -1,0 +1,76 @@
+"""`facechain list` shows the published data sets of a node."""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from ..common.options import api_option, data_dir_option, examples, json_option
+from ..common.output import emit, say
+from ..common.trusted_network import node_client
+from ..output_formatting.data_set_list import data_set_lines
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+
+@click.command(
+    name="list",
+    epilog=examples(
+        "facechain list", "facechain list test people", "facechain list --api https://node.example --json"
+    ),
+)
+@click.argument("words", nargs=-1)
+@click.option("--limit", type=click.IntRange(1, 100), default=10, metavar="N", help="Length of a page.")
+@click.option(
+    "--before",
+    type=click.IntRange(1, 2**63 - 1),
+    metavar="NUMBER",
+    help="Show the next page. Each page ends with the number for the next.",
+)
+@api_option
+@data_dir_option
+@json_option
+def list_command(
+    *, words: tuple[str, ...], limit: int, before: int | None, api: str, data_dir: DataDir, as_json: bool
+) -> None:
+    """List a node's published data sets, newest first.
+
+    With WORDS, list only those that have every word in their title, or in the name of their model or author. Any author
+    may use any title. The list is the node's word, and `facechain fetch ID` checks a data set against the chain.
+    """
+    from ...node.client.base.data_set_listing import list_data_sets
+
+    with node_client(api, data_dir) as node:
+        page = node.ask(lambda client: list_data_sets(client, " ".join(words), before=before, limit=limit))
+    emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets))
+    if as_json:
+        return
+    if not page.data_sets:
+        older, matching = " older" * bool(page.total), " with these words" * bool(words)
+        say(f"The node lists no{older} published data set{matching}.")
+        return
+    say("")
+    say(
+        f"{len(page.data_sets):,} of {page.total:,} shown. This list is the node's word, and was not checked."
+    )
+    say(f"To download and check one: {shlex.join(['facechain', 'fetch', 'ID', *_node_option(api)])}")
+    if page.next_before is not None:
+        options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *_node_option(api)]
+        end = ["--"] * any(word.startswith("-") for word in words)
+        say(f"Next page: {shlex.join(['facechain', 'list', *options, *end, *words])}")
+
+
+def _node_option(api: str) -> list[str]:
+    from ...node.client.base.node_url import without_credentials
+
+    return _if_typed("api", without_credentials(api))
+
+
+def _if_typed(option: str, value: str) -> list[str]:
+    """Return an option for a suggested command, if the user gave it on the command line."""
+    source = click.get_current_context().get_parameter_source(option)
+    return [f"--{option}", value] if source is ParameterSource.COMMANDLINE else []

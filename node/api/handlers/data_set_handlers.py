@@ -1,0 +1,64 @@
+"""Handles the routes that list a node's data sets and complete the short id of a batch."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from aiohttp import web
+
+from ....media.dataset.link import BatchLink
+from ...index.batch_groups import PREFIX_DIGITS_MIN
+from ..base.error_responses import bad_request
+from ..base.limits import DATA_SETS_PER_PAGE, DATA_SETS_PER_PAGE_MAX, SEARCH_CHARACTERS_MAX
+from ..base.parameters import optional_uint, query_uint
+from ..views.data_sets import IDS_FOUND_MAX, DataSetQuery, batch_ids, data_sets_view
+from .server_config_and_context import context_of
+
+PREFIX: Final = f"^[0-9a-fA-F]{{{PREFIX_DIGITS_MIN},64}}$"
+
+
+def link_to(request: web.Request, batch: bytes) -> BatchLink:
+    """Return the link to a batch, with the node's public address, or else the one that the request names."""
+    context = context_of(request)
+    node = context.config.public_url or f"{request.scheme}://{request.host}"
+    return BatchLink(node=node, batch=batch, network=context.node.chain.network_id)
+
+
+def search_words(request: web.Request) -> str:
+    """Return the query parameter `q`. Raises `ApiProblem` 400 if it is too long."""
+    words = request.query.get("q", "").strip()
+    if len(words) > SEARCH_CHARACTERS_MAX:
+        raise bad_request("q", expected=f"at most {SEARCH_CHARACTERS_MAX} characters", got=len(words))
+    return words
+
+
+async def get_data_sets(request: web.Request) -> web.Response:
+    """Handle `GET /v1/datasets`: list the published batches, newest first."""
+    context = context_of(request)
+    query = DataSetQuery(
+        words=search_words(request),
+        before=optional_uint(request, "before"),
+        limit=query_uint(request, "limit", DATA_SETS_PER_PAGE, maximum=DATA_SETS_PER_PAGE_MAX, minimum=1),
+    )
+    page = await context.reader.view(lambda snapshot: data_sets_view(snapshot, context.objects, query))
+    for item in page["data_sets"]:
+        item["link"] = str(link_to(request, bytes.fromhex(item["id"])))
+    return web.json_response(page)
+
+
+async def get_batch_ids(request: web.Request) -> web.Response:
+    """Handle `GET /v1/batch-ids`: complete the start of an id, from the chain or else from the mempool."""
+    context, prefix = context_of(request), request.query.get("prefix", "").lower()
+    if not re.fullmatch(PREFIX, prefix):
+        raise bad_request("prefix", expected=f"{PREFIX_DIGITS_MIN} to 64 hex digits", got=prefix[:80])
+    # The mempool is read first, so that a batch which is mined in between is not missed.
+    waiting = {
+        found
+        for statement in context.node.pool
+        if (batch := statement.header.batch) is not None
+        for found in (statement.id, batch.group)
+        if found.hex().startswith(prefix)
+    }
+    ids = await context.reader.view(lambda snapshot: batch_ids(snapshot, prefix)) or sorted(waiting)
+    return web.json_response({"ids": [found.hex() for found in ids[:IDS_FOUND_MAX]]})

@@ -1,0 +1,172 @@
+"""Builds the JSON of the list of data sets, which `facechain list` and the explorer show, and completes short ids."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from statistics import fmean
+from typing import Final
+
+from ....consensus.audit.combine_registrations import Result
+from ....consensus.audit.model_terms import DECLARED_ORIGIN, image_terms, model_terms
+from ....consensus.base.hashing import HASH_BYTES
+from ....consensus.enums_and_permissions import Kind, StageType
+from ....consensus.statement import BatchHeader
+from ....media.dataset.built_in_models import facts_of
+from ...image_store.s3_bucket import StorageUnavailable
+from ...index.batch_groups import PREFIX_DIGITS_MIN
+from ...index.catalogue import DataSetEntry, PublishedPart
+from ...proofs.key_names import names_of
+from ...proofs.related_statements import RelatedStatements
+from ...proofs.revocation_status import RevocationReader
+from ...store.schema import Table
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.image_file_storage import ImageFileStore
+from .blocks import JsonObject
+
+IDS_FOUND_MAX: Final = 8
+PARTS_SAMPLED_MAX: Final = 8
+"""Most parts of a data set whose files are measured. The others are estimated from their numbers of pixels."""
+BYTES_READ_MAX: Final = 128 << 10
+"""A file from a peer is read to measure it. After this many bytes, no further file of a part is."""
+
+_DIGITS: Final = 2 * HASH_BYTES
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataSetQuery:
+    """Which data sets to list; see `Catalogue.data_sets`."""
+
+    words: str = ""
+    before: int | None = None
+    limit: int
+
+
+def data_sets_view(
+    snapshot: ChainSnapshot, objects: ImageFileStore | None, query: DataSetQuery
+) -> JsonObject:
+    """Return the JSON for a page of data sets, newest first."""
+    names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
+    found, total = snapshot.catalogue.data_sets(
+        snapshot, query.words, names, before=query.before, limit=query.limit + 1
+    )
+    shown = found[: query.limit]
+    return {
+        "data_sets": [reader.view(entry, names) for entry in shown],
+        "total": total,
+        "next_before": shown[-1].number if len(found) > len(shown) else None,
+        "height": snapshot.height,
+    }
+
+
+def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
+    """Return the ids of the chain's batches, parts and complete groups that start with these lower-case digits."""
+    start = bytes.fromhex(prefix.ljust(_DIGITS, "0"))
+    statements = [
+        key
+        for key, _ in snapshot.chain.reader.scan(Table.STATEMENTS, start=start, limit=IDS_FOUND_MAX)
+        if key.hex().startswith(prefix)
+        and (entry := snapshot.state.stage(key)) is not None
+        and entry.kind is Kind.IMAGE_BATCH
+    ]
+    return [*statements, *snapshot.catalogue.groups_starting(snapshot.chain, prefix)][:IDS_FOUND_MAX]
+
+
+def common_size(headers: Iterable[BatchHeader]) -> JsonObject:
+    """Return the JSON fields for the size of a batch's images. They are null if its parts differ."""
+    sizes = {(header.width, header.height) for header in headers}
+    width, height = sizes.pop() if len(sizes) == 1 else (None, None)
+    return {"width": width, "height_pixels": height}
+
+
+class DataSetReader:
+    """Describes data sets in one snapshot of the chain."""
+
+    def __init__(self, snapshot: ChainSnapshot, objects: ImageFileStore | None) -> None:
+        self._snapshot, self._objects = snapshot, objects
+        self._revocations = RevocationReader(snapshot.chain, snapshot.state)
+
+    def view(self, entry: DataSetEntry, names: Mapping[bytes, str]) -> JsonObject:
+        """Return the JSON for one data set. `names` has the names of keys."""
+        first, chain = entry.parts[0], self._snapshot.chain
+        heights = {part.height for part in entry.parts}
+        return {
+            "id": entry.id.hex(),
+            "short_id": self._short_id(entry.id),
+            "parts": [part.id.hex() for part in entry.parts],
+            "title": entry.title,
+            "author": first.author.hex(),
+            "author_name": names.get(first.author),
+            "model": entry.model,
+            "terms": self.terms(first.header),
+            "images": sum(part.header.record_count for part in entry.parts),
+            **common_size(part.header for part in entry.parts),
+            "download_bytes": self.download_bytes(entry.parts),
+            **self._status(entry.parts),
+            "pruned": any(chain.reader.get(Table.PRUNED, chain.block_hash(at) or b"") for at in heights),
+            "height": max(heights),
+            "time_ms": self._snapshot.header_at(max(heights)).header.time_ms,
+        }
+
+    def _short_id(self, batch: bytes) -> str:
+        starts = (batch.hex()[:digits] for digits in range(PREFIX_DIGITS_MIN, _DIGITS, 4))
+        return next((start for start in starts if batch_ids(self._snapshot, start) == [batch]), batch.hex())
+
+    def _status(self, parts: Sequence[PublishedPart]) -> JsonObject:
+        """As in `fetch`, a batch is withdrawn only if all its parts are."""
+        chain, results, removed = self._snapshot.chain, set(), 0
+        for part in parts:
+            results.add(result := self._revocations.result_of_batch(part.id, part.header))
+            named = {*RelatedStatements(chain).withdrawals(part.id), *chain.erasures_of(part.id)}
+            count = part.header.record_count
+            is_whole = result is Result.WITHDRAWN or None in named
+            removed += count if is_whole else sum(index is not None and index < count for index in named)
+        overall = next(
+            item for item in (Result.DISPUTED, Result.VERIFIED, Result.WITHDRAWN) if item in results
+        )
+        return {"result": overall.value, "removed_images": removed}
+
+    def terms(self, header: BatchHeader) -> str | None:
+        """Return the terms of use of a batch's images, or None if its registration leaves them open."""
+        weights, model, generation = self._origin(header)
+        return image_terms(model_terms(weights.hex(), model), generation)
+
+    def _origin(self, header: BatchHeader) -> tuple[bytes, dict[str, str], dict[str, str]]:
+        """Return the hash of a batch's model, and the details of its training and generation stages."""
+        stages = {fact.id: fact.stage for fact in self._revocations.sources_of(header)}
+        details = (dict(item.details) for item in stages.values() if item.stage_type == StageType.GENERATION)
+        model, generation = stages.get(header.model), next(details, {})
+        return (b"", {}, generation) if model is None else (model.artifact, dict(model.details), generation)
+
+    def download_bytes(self, parts: Sequence[PublishedPart]) -> int | None:
+        """Estimate the size of all image files, which the chain does not record. None if nothing indicates it."""
+        size, pixels = 0.0, 0
+        for part in parts[:: -(-len(parts) // PARTS_SAMPLED_MAX)]:
+            if file_bytes := self._file_bytes(part):
+                size, pixels = size + file_bytes * part.header.record_count, pixels + _pixels(part)
+        return round(size * sum(map(_pixels, parts)) / pixels) if pixels else None
+
+    def _file_bytes(self, part: PublishedPart) -> float | None:
+        """Return the mean size of the sampled files that are stored, or else the usual one of a built-in generator."""
+        if self._objects is not None and (sizes := _stored_sizes(self._objects, part.sample)):
+            return fmean(sizes)
+        weights, _, generation = self._origin(part.header)
+        facts = facts_of(weights) if generation and DECLARED_ORIGIN not in generation.items() else None
+        return None if facts is None else facts.file_bytes
+
+
+def _stored_sizes(objects: ImageFileStore, digests: Iterable[bytes]) -> list[int]:
+    sizes: list[int] = []
+    for digest in digests:
+        size = objects.files.size_of(digest)
+        if size is None and sum(sizes) < BYTES_READ_MAX and objects.holds(digest):
+            with suppress(StorageUnavailable):
+                size = len(objects.get(digest) or b"")
+        if size:
+            sizes.append(size)
+    return sizes
+
+
+def _pixels(part: PublishedPart) -> int:
+    return part.header.record_count * part.header.width * part.header.height

@@ -1,0 +1,108 @@
+"""Asks a node for its published data sets. The list is the node's word: `fetch` and `audit` verify an entry."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, replace
+from typing import TYPE_CHECKING, Any, Final, Self
+
+from ....media.dataset.title import safe_title
+from .links import batch_link
+from .low_level_client import NodeApi, needs_newer_node
+from .responses import Fields
+
+if TYPE_CHECKING:
+    from ....media.dataset.link import BatchLink
+
+_SHORT_DIGITS_MIN: Final = 12
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListedDataSet:
+    """A published batch, as a node lists it."""
+
+    id: bytes
+    """The id that `fetch` takes."""
+    short_id: str
+    """The first digits of the id, at least 12, with which no other batch on the node starts."""
+    link: str
+    parts: tuple[bytes, ...]
+    title: str | None
+    """Any author may use any title, so show it only together with the author."""
+    author: bytes
+    author_name: str | None
+    model: str | None
+    terms: str | None
+    images: int
+    width: int | None
+    """The images' width in pixels, or None if their sizes differ."""
+    height_pixels: int | None
+    download_bytes: int | None
+    """An estimate of the size of all image files, or None if the node has none to measure."""
+    result: str
+    """`verified`, `withdrawn` or `disputed`. A withdrawal of the model or of its training data counts too."""
+    removed_images: int
+    """How many of the images were withdrawn or erased in this batch."""
+    pruned: bool
+    """Whether this node has pruned the batch's records, so that it must be fetched from another."""
+    height: int
+    time_ms: int
+
+    @classmethod
+    def of(cls, fields: Fields, link: BatchLink) -> Self:
+        """Parse one entry of `GET /v1/datasets`. Its link gets the node and the network of `link`."""
+        batch = fields.hash("id")
+        return cls(
+            id=batch,
+            short_id=batch.hex()[: max(len(fields.text("short_id")), _SHORT_DIGITS_MIN)],
+            link=str(replace(link, batch=batch)),
+            parts=fields.hashes("parts"),
+            title=safe_title(fields.optional_text("title") or ""),
+            author=fields.hash("author"),
+            author_name=fields.optional_text("author_name"),
+            model=fields.optional_text("model"),
+            terms=fields.optional_text("terms"),
+            images=fields.number("images"),
+            width=fields.optional_number("width"),
+            height_pixels=fields.optional_number("height_pixels"),
+            download_bytes=fields.optional_number("download_bytes"),
+            result=fields.text("result"),
+            removed_images=fields.number("removed_images"),
+            pruned=fields.flag("pruned"),
+            height=fields.number("height"),
+            time_ms=fields.number("time_ms"),
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry as `facechain list --json` prints it."""
+        parts = [part.hex() for part in self.parts]
+        return asdict(self) | {"id": self.id.hex(), "author": self.author.hex(), "parts": parts}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataSetPage:
+    """One page of a node's data sets, newest first. Nothing in it was verified."""
+
+    data_sets: tuple[ListedDataSet, ...]
+    total: int
+    """How many data sets match, on all pages together."""
+    next_before: int | None
+    """Pass this as `before` to get the next page. It is None on the last one."""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the page as `facechain list --json` prints it."""
+        entries = [entry.to_json() for entry in self.data_sets]
+        return {"data_sets": entries, "total": self.total, "next_before": self.next_before, "checked": False}
+
+
+async def list_data_sets(client: NodeApi, words: str, *, before: int | None, limit: int) -> DataSetPage:
+    """Return one page. Its links are made here, because a node behind a proxy may not know its address."""
+    query = {"q": words, "limit": str(limit)} | ({} if before is None else {"before": str(before)})
+    advice = f"ask another node, or open {client.api}/gallery in a browser"
+    with needs_newer_node(client.api, "list its data sets", advice=advice):
+        page = Fields.of("data sets", await client.get("/v1/datasets", query))
+    link = await batch_link(client, b"")
+    return DataSetPage(
+        data_sets=tuple(ListedDataSet.of(item, link) for item in page.objects("data_sets")),
+        total=page.number("total"),
+        next_before=page.optional_number("next_before"),
+    )
