@@ -78,14 +78,11 @@ class BatchSources:
         if source is None:
             return None
         is_own_network = source.network == self.trusted
-        has_node = self.is_node_named or bool(os.environ.get(API_VARIABLE)) or self.data_dir.run_file.exists()
-        if has_node if is_own_network else self.is_network_named:
+        if self.is_node_named if is_own_network else self.is_network_named:
             return None
         source = replace(source, is_from_link=source.is_from_link and not is_own_network)
-        nodes = [] if self.is_node_named else [source.node]
-        nodes += [self.client.api] if has_node or is_own_network else []
         errors = []
-        for candidate in (replace(source, node=node) for node in dict.fromkeys(nodes)):
+        for candidate in (replace(source, node=node) for node in dict.fromkeys(self._nodes_for(source))):
             try:
                 await self._check_node(candidate)
             except ClientError as error:
@@ -93,6 +90,16 @@ class BatchSources:
             else:
                 return candidate
         raise errors[0]
+
+    def _nodes_for(self, remembered: BatchSource) -> list[str]:
+        """Return the nodes to try, in order. On the user's own network, the user's own node comes first."""
+        own = self.client.api
+        if self.is_node_named:
+            return [own]
+        has_node = bool(os.environ.get(API_VARIABLE)) or self.data_dir.run_file.exists()
+        if remembered.network == self.trusted:
+            return [own, remembered.node] if has_node else [remembered.node, own]
+        return [remembered.node, own] if has_node else [remembered.node]
 
     async def _check_node(self, source: BatchSource) -> None:
         advice = "name another node of the batch's network with --api"

@@ -48,7 +48,7 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
             f"{hash_fault(text)}",
             advice="`facechain list` shows a node's data sets with their ids",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
-    ids = sorted({found for found in await client.batch_ids(start) if found.hex().startswith(start)})
+    ids = sorted(set(await client.batch_ids(start)))
     if not ids:
         raise NotFoundError(
             f"the node at {client.api} has no batch whose id starts with {start}",

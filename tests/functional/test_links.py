@@ -1,0 +1,221 @@
+"""A stranger fetches and audits a batch by its link, which is trusted for that batch alone."""
+
+import asyncio
+import json
+import shutil
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.node.client import AsyncNodeClient, NodeClient, UsageError, read_link
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.responses import AnswerError
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from support.api_thread import ApiThread
+from support.chain import SUBMITTER, make_genesis
+from support.commands import failure, output, report
+from support.relay import relay
+from support.submitting import PAST_MS, images
+
+ONLY_THE_LINK = "known only from the link"
+
+
+@pytest.fixture(autouse=True)
+def _stranger(tmp_path, monkeypatch, silent):
+    """An empty data directory, and no node of the user's own."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
+    monkeypatch.setenv("FACECHAIN_API", silent)
+
+
+@contextmanager
+def network(number=0, *, params=None, **config):
+    genesis = make_genesis(heartbeat_ms=0, time_ms=PAST_MS + number, **params or {})
+    with ApiThread(genesis, objects=Path(f"objects-{number}").absolute(), **config) as thread:
+        thread.node.blocks_after_submit = 1
+        yield thread
+
+
+@pytest.fixture
+def host():
+    with network() as thread:
+        yield thread
+
+
+def publish(host, title="Test people", *, start=0, count=3):
+    name = f"{host.genesis.network_id.hex()}-{start}"
+    with NodeClient(host.url, token=host.token, data_dir=Path(f"author-{name}")) as node:
+        receipt = node.submit(images(Path(name), count, start=start), key=SUBMITTER, wait=1, title=title)
+        return node.ask(lambda api: batch_link(api, receipt.batch))
+
+
+def fetch(capsys, link, *options):
+    return output(capsys, "fetch", str(link), *options)
+
+
+def test_a_link_is_all_that_fetch_and_the_later_audit_need(host, capsys):
+    link = publish(host)
+    assert run(["fetch", str(link)]) == 0
+    assert ONLY_THE_LINK in report(capsys)
+    assert "# Test people" in Path("test-people/README.md").read_text()
+    shutil.make_archive("packed", "zip", ".", "test-people")
+    Path("test-people").rename("moved")
+    for number, subject in enumerate(("moved", "packed.zip", str(link))):
+        assert run(["audit", subject, "--proof", f"{number}.fcproof"]) == 0
+        answer = report(capsys)
+        assert all(text in answer for text in (ONLY_THE_LINK, "Test people", link.batch.hex()))
+        assert run(["verify", "moved", f"{number}.fcproof", "--network", link.network.hex()]) == 0
+    assert run(["audit", link.batch.hex()]) == 0
+    with NodeClient() as node:
+        assert node.audit_batch(Path("moved")).network_from_link
+        assert node.audit_batch(read_link(str(link))).exit_code == 0
+
+
+def test_a_link_to_a_batch_in_several_parts_gives_all(capsys):
+    with network(params={"max_statement_bytes": 4_096}) as host:
+        assert fetch(capsys, publish(host, count=40))["images"] == 40
+        assert run(["audit", "test-people"]) == 0
+
+
+def test_a_network_that_the_user_trusts_is_not_called_the_links(host, capsys):
+    link = publish(host)
+    fetch(capsys, link)
+    assert run(["audit", "test-people", "--trust-network", link.network.hex()]) == 0
+    assert ONLY_THE_LINK not in report(capsys)
+    assert not fetch(capsys, link, "--trust-network", link.network.hex())["network_from_link"]
+    assert run(["audit", "test-people"]) == 0
+    assert ONLY_THE_LINK not in report(capsys)
+
+
+def test_the_links_network_is_trusted_for_no_other_batch(host, capsys, monkeypatch):
+    link, other = publish(host), publish(host, "Other", start=3)
+    fetch(capsys, link, "--out", "both/own")
+    fetch(capsys, other, "--data-dir", "elsewhere")
+    monkeypatch.setenv("FACECHAIN_API", host.url)
+    image = next(Path("other/images").iterdir())
+    assert run(["fetch", other.batch.hex()]) == 8
+    for subject in ("other", other.batch.hex(), str(image)):
+        assert run(["audit", subject]) == 8
+        assert run(["audit", str(link), "both/own", subject]) == 8
+    shutil.copy(image, "both")
+    assert run(["audit", "both"]) == 8
+    named = Path("other/registration.json")
+    named.write_text(json.dumps(json.loads(named.read_text()) | {"batch": link.batch.hex()}))
+    assert run(["audit", "other"]) == 8
+
+
+def test_batches_of_two_networks_are_audited_together(host, capsys, monkeypatch):
+    with network(1) as own:
+        theirs, ours = publish(host), publish(own)
+        Path("stranger").mkdir()
+        write_document(Path("stranger/genesis.json"), GenesisDocument.of(own.genesis))
+        monkeypatch.setenv("FACECHAIN_API", own.url)
+        fetch(capsys, theirs, "--out", "both/1")
+        fetch(capsys, ours, "--out", "both/2")
+        batches = output(capsys, "audit", "both", "--out", "lines.csv")["batches"]
+        assert [batch["network_from_link"] for batch in batches] == [True, False]
+
+
+@pytest.mark.parametrize("command", ["fetch", "audit"])
+def test_a_link_must_agree_with_the_trusted_network_and_with_its_node(host, capsys, command):
+    link = publish(host)
+    code, error = failure(capsys, command, str(link), "--trust-network", "ab" * 32)
+    assert (code, "but you trust network abab" in error) == (5, True)
+    code, error = failure(capsys, command, str(replace(link, network=bytes(32))))
+    assert (code, f"is on network {link.network.hex()}" in error) == (2, True)
+    assert "copy the whole link" in failure(capsys, command, str(link)[:-1])[1]
+    assert run([command, str(replace(link, network=None))]) == 8
+    assert not Path("test-people").exists()
+
+
+def test_a_trusted_network_overrules_the_remembered_one(host, capsys):
+    fetch(capsys, publish(host))
+    assert run(["audit", "test-people", "--api", host.url, "--trust-network", "ab" * 32]) == 2
+
+
+def test_only_the_users_own_node_gets_the_token(capsys, monkeypatch):
+    with network(read_token=True) as host:
+        link = publish(host)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", host.token)
+        fetch(capsys, link, "--api", host.url)
+        for arguments in (("fetch", str(link)), ("audit", str(link)), ("audit", "test-people")):
+            assert "token-required" in failure(capsys, *arguments)[1]
+        monkeypatch.setenv("FACECHAIN_API", host.url)
+        assert run(["audit", "test-people"]) == 0
+
+
+def test_another_node_stands_in_when_the_remembered_one_is_gone(host, capsys, monkeypatch):
+    link = publish(host)
+
+    async def fetch_at_a_second_address():
+        async with relay(host.url, lambda _path, body: body) as url, AsyncNodeClient() as node:
+            await node.fetch(replace(link, node=url.replace("//", "//user:secret@")))
+
+    asyncio.run(fetch_at_a_second_address())
+    (remembered,) = Path("stranger/fetched").iterdir()
+    assert "secret" not in remembered.read_text()
+    code, error = failure(capsys, "audit", "test-people")
+    assert (code, "name another node" in error) == (4, True)
+    assert run(["audit", "test-people", "--api", host.url]) == 0
+    monkeypatch.setenv("FACECHAIN_API", host.url)
+    assert run(["audit", "test-people"]) == 0
+    remembered.write_text("damaged")
+    assert run(["audit", "test-people"]) == 8
+
+
+def test_the_default_folder_is_new_or_that_of_the_same_batch(host, capsys):
+    first, second = publish(host, "../Test/people"), publish(host, start=3)
+    paths = [fetch(capsys, link)["path"] for link in (first, second, first, second)]
+    assert paths == ["test-people", f"test-people-{second.batch.hex()[:12]}"] * 2
+    Path("elsewhere").mkdir()
+    Path("linked").symlink_to("elsewhere")
+    assert fetch(capsys, publish(host, "Linked", start=6))["path"].startswith("linked-")
+
+
+def test_the_start_of_an_id_names_a_batch(host, capsys):
+    link = publish(host)
+    batch, options = link.batch.hex(), ("--api", host.url, "--trust-network", link.network.hex())
+    for command in ("audit", "fetch"):
+        assert run([command, batch[:13].upper(), *options]) == 0
+        answer = report(capsys)
+        assert batch in answer
+        assert SUBMITTER.public.hex() in answer
+    assert "it has 11" in failure(capsys, "fetch", batch[:11], *options)[1]
+    assert failure(capsys, "fetch", "0" * 12, *options)[0] == 1
+    assert failure(capsys, "audit", "0" * 12, *options)[0] == 3
+
+
+@pytest.mark.parametrize("ids, error", [(["a" * 64, "a" * 63 + "b"], UsageError), (["b" * 64], AnswerError)])
+def test_a_node_cannot_complete_a_start_to_any_id(host, ids, error):
+    def change(_path, body):
+        return body.replace(b"[]", json.dumps(ids).encode())
+
+    async def ask():
+        async with relay(host.url, change) as url, AsyncNodeClient(url) as node:
+            await node.fetch("a" * 12)
+
+    with pytest.raises(error, match="start"):
+        asyncio.run(ask())
+
+
+def test_a_link_has_the_nodes_public_address():
+    with network(public_url="https://node.example/faces") as host:
+        assert str(publish(host)).startswith("https://node.example/faces/statement/")
+
+
+def test_the_python_client_follows_no_link_in_a_string(host):
+    link = publish(host)
+    with NodeClient() as node, pytest.raises(UsageError, match="is not the id of a batch"):
+        node.fetch(str(link))
+
+
+@pytest.mark.parametrize(
+    "command", ["node start", "list", "submit --batch faces", "submit --batch faces --key sam"]
+)
+def test_a_missing_genesis_node_or_key_leads_to_the_test_network(capsys, command):
+    images(Path("faces"))
+    assert run(command.split()) != 0
+    assert "facechain testnet up" in capsys.readouterr().err
