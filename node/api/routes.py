@@ -156,6 +156,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         get_batch_ids,
         "The ids of batches, parts and groups that start with some digits",
         query=(Query(name="prefix", about="at least 12 hex digits", pattern=PREFIX, required=True),),
+        errors=(400,),
     ),
     _get(
         "/v1/batches/by-root/{author}/{root}",
