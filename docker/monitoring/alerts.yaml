@@ -30,11 +30,11 @@ groups:
           summary: "{{ $labels.instance }} cannot use its S3-compatible image store"
           action: "node.log has the error; the node recovers by itself"
       - alert: FacechainUploadsDamaged
-        expr: facechain_objects_damaged > 0
+        expr: facechain_objects_damaged > 0 or facechain_objects_lost > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has damaged uploads, and no peer has a good copy"
+          summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
           action: "check the disk, then restore a backup or submit the images again"
       - alert: FacechainUpgradeNeeded
         expr: facechain_upgrade_unknown == 1

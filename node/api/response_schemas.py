@@ -208,7 +208,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
             missing_files=maybe(
-                record(count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT)
+                record("lost", count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT, lost=NUMBER)
             ),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
             uploads=maybe(

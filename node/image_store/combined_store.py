@@ -40,15 +40,26 @@ class ImageFolders:
 
     @classmethod
     def at(
-        cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None, remote: BucketFiles | None = None
+        cls,
+        root: Path,
+        *,
+        fetched_bytes: int,
+        hidden: Path | None = None,
+        remote: BucketFiles | None = None,
+        upload_list: Path | None = None,
     ) -> Self:
         """Create the object for the image folders under `root`, without touching the disk.
 
         `fetched_bytes` is the quota for images fetched from peers. `hidden` is the folder that lists the
-        images hidden by the operator. `remote` is the S3 bucket for uploads, if any.
+        images hidden by the operator. `remote` is the S3 bucket for uploads, if any. `upload_list` is the file
+        that lists the uploads.
         """
         fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
-        return cls(uploaded=UploadedFiles(root, remote), fetched=fetched, hidden=HiddenImages(hidden))
+        return cls(
+            uploaded=UploadedFiles(root, remote, list_file=upload_list),
+            fetched=fetched,
+            hidden=HiddenImages(hidden),
+        )
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return an image, or its first `size` bytes. Return None if it is missing or hidden."""
@@ -79,12 +90,15 @@ class ImageFolders:
         return {*self.uploaded.digests(), *self.fetched.digests(), *others}
 
     def repair(self, digest: bytes, data: bytes) -> bool:
-        """Keep a verified file as an upload if it replaces a damaged one, and return whether it does."""
-        if digest not in self.uploaded.damaged.digests:
+        """Keep a verified file as an upload if it replaces a damaged or lost one, and return whether it does."""
+        is_damaged = digest in self.uploaded.damaged.digests
+        if not is_damaged and not (self.uploaded.has_lost(digest) and self.uploaded.has_room()):
             return False
         self.uploaded.write(digest, data)
+        self.uploaded.listed.save()
         self.fetched.remove((digest,))
-        _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
+        if is_damaged:
+            _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
         return True
 
     def erase(self, digests: Collection[bytes]) -> int:

@@ -131,6 +131,7 @@ class ImageFetcher:
             first, last = update.connected[0].header, update.connected[-1].header
             age = time.time() - last.time_ms / 1_000
             self._agenda.on_news(first.height, last.height, age=age, now=time.monotonic())
+            self._missing.portrait_searches.on_new_blocks(first.height)
         for block in blocks_in_memory(update.connected):
             retracts = (item.decode_payload() for item in block.body.statements if item.kind is Kind.RETRACT)
             self._withdrawn += [item for item in retracts if isinstance(item, Retract)]
@@ -271,6 +272,8 @@ class ImageFetcher:
             if not item.wanted.is_single:
                 now = time.monotonic()
                 self._agenda.on_searched(item.wanted.height, got=item.got, left=item.left, now=now)
+                if item.wanted.has_portraits:
+                    self._missing.portrait_searches.on_searched(item.wanted.height, got=item.got, now=now)
                 if not item.got:
                     self.on_demand.note_unavailable(item.wanted.missing.values())
             elif item.left:
@@ -339,7 +342,7 @@ class ImageFetcher:
             self._forget(delivery.wanted)
 
     def _store(self, images: Mapping[bytes, bytes], wanted: WantedFiles) -> bool:
-        """Replace damaged uploads, and cache the other files. Return whether those fitted."""
+        """Replace damaged and lost uploads, and cache the other files. Return whether those fitted."""
         others = {digest: data for digest, data in images.items() if not self._folders.repair(digest, data)}
         fits = self._folders.fetched.keep(others, wanted.time_s)
         if not fits and wanted.is_single:

@@ -6,7 +6,9 @@ image folders, so make them in an executor.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from ...consensus.block import Block
@@ -23,6 +25,8 @@ from ..sync.image_fetch import WantedFiles
 from ..wire.limits import MAX_FILES_LISTED
 from .block_images import BlockImages, batch_files, block_files, images_at
 from .combined_store import ImageFolders
+from .portrait_searches import PortraitSearches
+from .regenerated_portraits import PortraitRecipes
 
 BLOCKS_PER_SEARCH: Final = 256
 """Maximum number of blocks that one search for missing images examines."""
@@ -48,6 +52,8 @@ class MissingImages:
         self._folders = folders
         self._states = FileStates()
         self._refused: dict[bytes, None] = {}
+        self._recipes = PortraitRecipes()
+        self.portrait_searches = PortraitSearches()
 
     def refuse(self, digest: bytes) -> None:
         """Remember not to fetch this file again, because it is not an acceptable image."""
@@ -61,7 +67,31 @@ class MissingImages:
             if not self._may_have_files(chain, height):
                 return ()
             images = images_at(chain, StateView(chain.reader), height)
-        return () if images is None else self._missing(images)
+            portraits = self._spare_portraits(chain, height)
+        if images is None:
+            return ()
+        if self.portrait_searches.is_given_up(height, time.monotonic()):
+            return self._missing(images, skipped=portraits)
+        found = self._missing(images)
+        has_portraits = any(not portraits.isdisjoint(wanted.missing.values()) for wanted in found)
+        return tuple(replace(wanted, has_portraits=has_portraits) for wanted in found)
+
+    def _spare_portraits(self, chain: ChainReader, height: int) -> set[bytes]:
+        """Return the files of a block that this node can do without: public portraits that it has not lost."""
+        portraits, others = set[bytes](), list[Statement]()
+        for index, item in enumerate(chain.statements_at(height)):
+            if item is not None and item.header.batch is not None:
+                if self._recipes.at(chain, Place(height, index)) is None:
+                    others.append(item)
+                else:
+                    portraits.update(batch_files(item))
+        for item in others if portraits else ():
+            portraits.difference_update(batch_files(item))
+        return portraits - self._folders.uploaded.awaited(portraits)
+
+    def is_unlikely(self, wanted: WantedFiles) -> bool:
+        """Return whether a file is a portrait of a block whose portraits no peer had."""
+        return wanted.has_portraits and self.portrait_searches.was_in_vain(wanted.height)
 
     def _may_have_files(self, chain: ChainReader, height: int) -> bool:
         """Return whether the block at `height` has a batch whose image files are offered for download."""
@@ -107,9 +137,10 @@ class MissingImages:
         allowed = self.allowed((digest,))
         if not allowed or digest in self._refused or digest in self._folders.hidden:
             return None
-        with self._chain.snapshot() as chain:  # only the header is read, because the body may be pruned
+        with self._chain.snapshot() as chain:  # the body may be pruned
             places = chain.claims_of_file(digest, limit=1)
             sealed = chain.sealed_header(chain.block_hash(places[0].height) or b"") if places else None
+            is_portrait = bool(places) and self._recipes.at(chain, places[0].place) is not None
         if sealed is None:
             return None
         return WantedFiles(
@@ -120,6 +151,7 @@ class MissingImages:
             missing={0: digest},
             private=_private(allowed, (digest,)),
             is_single=True,
+            has_portraits=is_portrait and not self._folders.uploaded.awaited((digest,)),
         )
 
     def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
@@ -135,7 +167,7 @@ class MissingImages:
         """Yield the published files that this node lacks, each once, with the height of their block.
 
         Each step is short and may yield no file, so that the caller can pause. Files of pruned blocks are
-        left out, and so are those that the operator has hidden.
+        left out, and so are those that the operator has hidden, and public portraits that were not uploaded here.
         """
         tip = self._chain.tree.tip.height
         for lowest in range(max(self._chain.pruned_below, 1), tip + 1, BLOCKS_PER_SEARCH):
@@ -151,7 +183,14 @@ class MissingImages:
             for place, _, records in chain.batches_at(height) if chain.block_hash(height) else ():
                 if records is not None and self._is_published(chain, place):
                     files.update(dict.fromkeys(records.file_hashes()))
-        return list(files)
+            spare = self._spare_portraits(chain, height) if files else set()
+        return [digest for digest in files if digest not in spare]
+
+    def lost_uploads(self) -> Iterator[list[bytes]]:
+        """Yield the lost uploads that this node would serve if it had them, a few or none in each step."""
+        some = [b""]
+        while some := self._folders.uploaded.listed.lost_after(some[-1]):
+            yield [key for key in self.allowed(some) if not self._folders.hidden.is_hidden_by_operator(key)]
 
     def _is_published(self, chain: ChainReader, place: Place) -> bool:
         return self._states.publication_at(chain, place) is Publication.PUBLISHED
@@ -172,9 +211,12 @@ class MissingImages:
                 )
             ]
 
-    def _missing(self, images: BlockImages) -> tuple[WantedFiles, ...]:
+    def _missing(self, images: BlockImages, skipped: Collection[bytes] = ()) -> tuple[WantedFiles, ...]:
         self._drop_withdrawn(images.withdrawn)
-        known = {*self._folders.hidden.all(), *self._folders.among(images.files)}
+        sought = [name for name in images.files if name not in skipped]
+        if not sought:
+            return ()
+        known = {*skipped, *self._folders.hidden.all(), *self._folders.among(sought)}
         allowed = self.allowed(name for name in images.files if name not in known)
         lists: dict[int, dict[int, bytes]] = {}
         for number, name in enumerate(images.files):

@@ -101,6 +101,11 @@ class HashedFiles:
                         elif len(item.name) == NAME_CHARACTERS:
                             yield item.path, item.stat()
 
+    def names(self, first: int) -> Iterator[str]:
+        """Yield all names in the subfolder of the hashes that start with the byte `first`, without reading a file."""
+        with suppress(FileNotFoundError, NotADirectoryError), os.scandir(f"{self.root}/{first:02x}") as items:
+            yield from (item.name for item in items)
+
     def written_before(self, time_s: float, *, first: int) -> list[bytes]:
         """Return the hashes of the files that arrived in this folder before the Unix time `time_s`.
 

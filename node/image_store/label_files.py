@@ -8,10 +8,11 @@ The class is thread-safe. Calls block, so make them in an executor.
 from __future__ import annotations
 
 import logging
+import os
 import re
 import shutil
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -28,7 +29,7 @@ _log = logging.getLogger(__name__)
 
 
 class LabelFiles:
-    """The files `BATCH/SHA256` in one folder. Call `open` before reading `size_bytes`."""
+    """The files `BATCH/SHA256` in one folder. Run `measure` before reading `size_bytes`."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -36,18 +37,24 @@ class LabelFiles:
         self._sizes: dict[bytes, int] = {}
         self.size_bytes = 0
 
-    def open(self) -> None:
-        """Delete partly written files, and measure the others."""
-        with self._lock:
-            for path in self.root.glob("*/.*"):
-                with suppress(OSError):
-                    path.unlink()
-            for batch in self.batches():
+    def measure(self) -> Iterator[None]:
+        """Delete partly written files, and measure the others. It yields after each batch."""
+        for batch in self.batches():
+            with self._lock:
+                for path in (self.root / batch.hex()).glob(".*"):
+                    with suppress(OSError):
+                        path.unlink()
                 self._measure(batch)
+            yield
+
+    def names(self) -> Iterator[str]:
+        """Yield the names in the folder, reading only as many as the caller takes."""
+        with suppress(FileNotFoundError), os.scandir(self.root) as items:
+            yield from (item.name for item in items)
 
     def batches(self) -> list[bytes]:
         """Return the ids under which files are stored."""
-        return [bytes.fromhex(path.name) for path in self.root.glob("*") if _NAME.fullmatch(path.name)]
+        return [bytes.fromhex(name) for name in self.names() if _NAME.fullmatch(name)]
 
     def written_before(self, time_s: float) -> list[bytes]:
         """Return the ids whose files arrived before a Unix time. A copied or restored file counts as new."""

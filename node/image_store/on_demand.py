@@ -79,17 +79,15 @@ class OnDemandFetcher:
     def expects(self, digest: bytes) -> bool:
         """Return whether a file is published and a peer is likely to have it. This reads the store."""
         since = max(self.connected_at, time.monotonic() - UNAVAILABLE_SECONDS)
-        if not self._is_enabled(digest) or self.unavailable.get(digest, -math.inf) > since:
-            return False
-        wanted = self._missing.one(digest)
-        return wanted is not None and not wanted.private
+        wanted = None if self.unavailable.get(digest, -math.inf) > since else self._request_for(digest)
+        return wanted is not None and not wanted.private and not self._missing.is_unlikely(wanted)
 
     async def fetch(self, digest: bytes, *, encrypted: bool = True) -> bytes | None:
         """Return a file from a peer, or None if none has it or it may not be passed on. Raises FetchBusy.
 
         With `encrypted` False, peers are not asked for the file of a private batch.
         """
-        wanted = await asyncio.to_thread(self._missing.one, digest) if self._is_enabled(digest) else None
+        wanted = await asyncio.to_thread(self._request_for, digest) if self._has_peers() else None
         if wanted is None or (wanted.private and not encrypted):
             return None
         if (data := self._folders.recent.get(digest)) is not None:
@@ -125,11 +123,10 @@ class OnDemandFetcher:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _is_enabled(self, digest: bytes) -> bool:
-        """Return whether peers may be asked. A node without a cache asks only to repair its uploads."""
-        return self._has_peers() and (
-            self._folders.fetched.is_wanted or digest in self._folders.uploaded.damaged.digests
-        )
+    def _request_for(self, digest: bytes) -> WantedFiles | None:
+        """Return the request for a file, if peers may be asked. A node without a cache asks only for its uploads."""
+        is_wanted = self._folders.fetched.is_wanted or self._folders.uploaded.awaited((digest,))
+        return self._missing.one(digest) if is_wanted and self._has_peers() else None
 
     def _has_failed(self, digest: bytes) -> bool:
         return time.monotonic() - self._failed_at.get(digest, -math.inf) < FAILED_SECONDS
@@ -146,7 +143,9 @@ class OnDemandFetcher:
         is_repeat = self._has_failed(digest)
         try:
             async with asyncio.timeout(SEARCH_SECONDS):
-                for pause in ROUND_PAUSES_SECONDS[: 1 if is_repeat else None]:
+                for pause in ROUND_PAUSES_SECONDS[
+                    : 1 if is_repeat or self._missing.is_unlikely(wanted) else None
+                ]:
                     await asyncio.sleep(pause)
                     await self._wait_for_allowance()
                     if (data := await self._ask_peers(wanted)) is not None:

@@ -1,6 +1,6 @@
 """Passes peers' messages about image files to the code that serves or fetches them, and runs the background tasks.
 
-Those tasks count and fetch missing images, repair damaged ones and delete erased ones. A node that does not
+Those tasks count and fetch missing images, repair the uploads and delete erased files. A node that does not
 fetch images still answers requests.
 """
 

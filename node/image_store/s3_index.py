@@ -28,6 +28,29 @@ CREATE TABLE IF NOT EXISTS files (
 CREATE INDEX IF NOT EXISTS unsettled ON files (state) WHERE state != 0;
 """
 
+_TOTALS: Final = """
+BEGIN;
+CREATE TABLE totals AS SELECT count(*) AS count, coalesce(sum(size), 0) AS size FROM files WHERE state = 0;
+CREATE TRIGGER added AFTER INSERT ON files WHEN new.state = 0 BEGIN
+    UPDATE totals SET count = count + 1, size = size + new.size;
+END;
+CREATE TRIGGER removed AFTER DELETE ON files WHEN old.state = 0 BEGIN
+    UPDATE totals SET count = count - 1, size = size - old.size;
+END;
+CREATE TRIGGER changed AFTER UPDATE OF state ON files BEGIN
+    UPDATE totals SET count = count + (new.state = 0) - (old.state = 0),
+        size = size + new.size * (new.state = 0) - old.size * (old.state = 0);
+END;
+CREATE TRIGGER replaced BEFORE INSERT ON files WHEN new.state != 0 BEGIN
+    DELETE FROM files WHERE digest = new.digest;
+END;
+COMMIT;
+"""
+"""Spares a start from counting the files. Triggers keep the totals right even while an earlier release writes.
+
+The last one is needed because INSERT OR REPLACE runs no trigger for the row that it deletes.
+"""
+
 
 class ObjectState(IntEnum):
     """The state of an S3 object according to the local index."""
@@ -169,7 +192,7 @@ class BucketIndex:
                 with self._connection or self._open() as database:
                     yield database
             except sqlite3.Error as error:
-                self.close()  # the totals are counted again when it is opened
+                self.close()  # the totals are read again when it is opened
                 raise OSError(
                     f"{self._path.name}: {error}; if the file is damaged, stop the node and delete it"
                 ) from error
@@ -177,6 +200,8 @@ class BucketIndex:
     def _open(self) -> sqlite3.Connection:
         self._connection = database = sqlite3.connect(self._path, check_same_thread=False)
         database.executescript(_SCHEMA)
+        if not database.execute("SELECT 1 FROM sqlite_master WHERE name = 'totals'").fetchone():
+            database.executescript(_TOTALS)
         with database:
             row = database.execute("SELECT is_listed FROM bucket WHERE url = ?", (self._url,)).fetchone()
             if row is None:
@@ -184,6 +209,5 @@ class BucketIndex:
                 database.execute("DELETE FROM bucket")
                 database.execute("INSERT INTO bucket VALUES (?, 0)", (self._url,))
         self._is_listed = bool(row and row[0])
-        totals = database.execute("SELECT count(*), total(size) FROM files WHERE state = 0").fetchone()
-        self.count, self.size_bytes = totals[0], int(totals[1])
+        self.count, self.size_bytes = database.execute("SELECT count, size FROM totals").fetchone()
         return database

@@ -1,4 +1,4 @@
-"""Counts the published files that this node lacks, and repairs its damaged uploads, in the background.
+"""Counts the published files that this node lacks, and gets its damaged and lost uploads back, in the background.
 
 The count compares the chain with the folders, so it also notices files that were deleted behind the node's
 back. It is repeated after a change, and rests in proportion to its cost, so on a long chain it lags behind.
@@ -10,9 +10,9 @@ import asyncio
 import logging
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 from ..chain.chain_writer import ChainRunner
 from ..chain.tip_change_types import ChainUpdate
@@ -22,6 +22,8 @@ from .combined_store import ImageFolders
 from .fetching import ImageFetcher
 from .find_missing_images import MissingImages
 
+T = TypeVar("T")
+
 POLL_SECONDS: Final = 1.0
 REPEAT_SECONDS: Final = 60.0
 """Pause after which the work is repeated although nothing seems to have changed."""
@@ -30,6 +32,12 @@ REST_FACTOR: Final = 20
 IDLE_FACTOR: Final = 10
 """While nothing changes, the next run also waits this many times as long as the last one took."""
 EXAMPLES_MAX: Final = 3
+SURVEY_STEP_SECONDS: Final = 0.05
+"""The survey of the uploads works for so long at a time. A stopping node waits for that."""
+SURVEY_IDLE_FACTOR: Final = 100
+"""The next survey waits this many times as long as the last one took."""
+RECOVERED_AT_ONCE: Final = 4
+"""Most lost uploads that are asked for singly at a time, which leaves most searches to visitors."""
 
 _log = logging.getLogger(__name__)
 
@@ -47,10 +55,12 @@ class MissingFiles:
     """Number of damaged uploads that wait for a good copy."""
     cache: str
     """The state of the cache of fetched files: `off`, `full` or `ok`."""
+    lost: int = 0
+    """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
 
 
 class ImageUpkeep:
-    """Keeps `missing_files` current and repairs damaged uploads. `run` works until it is cancelled."""
+    """Keeps `missing_files` current and repairs the uploads. `run` works until it is cancelled."""
 
     def __init__(self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher) -> None:
         self._folders, self._fetcher = folders, fetcher
@@ -72,19 +82,49 @@ class ImageUpkeep:
         async with asyncio.TaskGroup() as tasks:
             repairs = _repeat(self.repair, lambda: (len(uploaded.damaged.digests), on_demand.connected_at))
             tasks.create_task(repairs, name="repair uploads")
+            surveys = _repeat(self.survey, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
+            tasks.create_task(surveys, name="survey uploads")
+            recoveries = _repeat(self.recover, lambda: (uploaded.listed.lost_count, on_demand.connected_at))
+            tasks.create_task(recoveries, name="recover uploads")
             await _repeat(
                 self.count,
-                lambda: (self._chain_changes, uploaded.count, fetched.count, len(on_demand.unavailable)),
+                lambda: (
+                    self._chain_changes,
+                    (uploaded.count, uploaded.listed.lost_count, fetched.count),
+                    len(on_demand.unavailable),
+                ),
             )
+
+    async def survey(self) -> None:
+        """Compare the list of uploads with the files."""
+        steps = self._folders.uploaded.survey()
+        while await asyncio.to_thread(_advance, steps):
+            pass
+
+    async def recover(self) -> None:
+        """Try once to get each lost upload back. Unlike the search by blocks, this needs no room in the cache."""
+
+        async def fetch_each(digests: list[bytes]) -> None:
+            for digest in digests:
+                if (data := await self._fetcher.fetch(digest)) is not None:
+                    await asyncio.to_thread(self._folders.repair, digest, data)
+
+        async for lost in _with_rests(self._missing.lost_uploads()):
+            if not await asyncio.to_thread(self._folders.uploaded.has_room):
+                return
+            async with asyncio.TaskGroup() as tasks:
+                for start in range(RECOVERED_AT_ONCE):
+                    tasks.create_task(fetch_each(lost[start::RECOVERED_AT_ONCE]))
 
     async def count(self) -> MissingFiles:
         """Count the missing files. If the cache has room for them, have them searched for again."""
-        steps, by_height, unavailable = self._missing.lacking(), Counter[int](), list[bytes]()
-        while step := await asyncio.to_thread(_timed_step, steps):
-            height, files, seconds = step
+        by_height, unavailable = Counter[int](), list[bytes]()
+        async for height, files in _with_rests(self._missing.lacking()):
             by_height[height] += len(files)
             unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
-            await asyncio.sleep(REST_FACTOR * seconds)
+        lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
+        if lost > (0 if self.missing_files is None else self.missing_files.lost):
+            _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
         is_full = await asyncio.to_thread(self._folders.fetched.is_full)
         if not is_full:
             self._fetcher.on_lacking(+by_height)
@@ -95,6 +135,7 @@ class ImageUpkeep:
             examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
             damaged=len(self._folders.uploaded.damaged.digests),
             cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
+            lost=lost,
         )
         return self.missing_files
 
@@ -129,14 +170,28 @@ class ImageUpkeep:
                 await asyncio.to_thread(self._folders.repair, digest, data)
 
 
-def _timed_step(steps: Iterator[tuple[int, list[bytes]]]) -> tuple[int, list[bytes], float] | None:
-    """Return the next step's result and its processor time in seconds, or None after the last."""
-    begun = time.thread_time()
-    step = next(steps, None)
-    return None if step is None else (*step, time.thread_time() - begun)
+def _advance(steps: Iterator[None]) -> bool:
+    """Take steps for a short time, and return whether more may remain."""
+    until = time.monotonic() + SURVEY_STEP_SECONDS
+    return any(time.monotonic() > until for _ in steps)
 
 
-async def _repeat(work: Callable[[], Awaitable[object]], state: Callable[[], object]) -> None:
+async def _with_rests(steps: Iterator[T]) -> AsyncIterator[T]:
+    """Take each step in a thread, and rest in proportion to its processor time."""
+
+    def timed_step() -> tuple[T, float] | None:
+        begun = time.thread_time()
+        step = next(steps, None)
+        return None if step is None else (step, time.thread_time() - begun)
+
+    while timed := await asyncio.to_thread(timed_step):
+        yield timed[0]
+        await asyncio.sleep(REST_FACTOR * timed[1])
+
+
+async def _repeat(
+    work: Callable[[], Awaitable[object]], state: Callable[[], object], *, idle_factor: int = IDLE_FACTOR
+) -> None:
     """Run `work` whenever `state()` has changed, and from time to time if it has not."""
     seen, due = None, 0.0
     while True:
@@ -147,5 +202,5 @@ async def _repeat(work: Callable[[], Awaitable[object]], state: Callable[[], obj
                 await work()
             except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
                 _log.warning("the image files could not be checked: %r", error)
-            due = begun + REPEAT_SECONDS + IDLE_FACTOR * (time.monotonic() - begun)
+            due = begun + REPEAT_SECONDS + idle_factor * (time.monotonic() - begun)
         await asyncio.sleep(POLL_SECONDS)

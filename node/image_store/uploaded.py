@@ -7,64 +7,158 @@ executor.
 
 from __future__ import annotations
 
+import math
 import os
+import re
+import shutil
 import threading
-from collections.abc import Collection, Iterable
+import time
+from collections import deque
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
+from typing import Final
 
 from .damaged_uploads import DamagedUploads
+from .fetched_cache import FREE_DISK_BYTES
 from .hashed_files import FOLDER_MODE, HashedFiles
 from .label_files import FOLDER as LABELS_FOLDER
 from .label_files import LabelFiles
 from .s3_files import FILES_PER_STEP, BucketFiles
 from .s3_index import ObjectState
+from .upload_list import ROWS_PER_STEP, Location, UploadList
+
+FEW_FILES: Final = 1_000
+"""Up to this many files are surveyed at the start. More are left to the background."""
+FIRST_SURVEY_SECONDS: Final = 15.0
+"""For at most so long after a start without a list, uploads wait for the survey, so that the quota applies to them."""
+
+_NAME: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class UploadedFiles(HashedFiles):
     """The files that were uploaded to this node. Call `open` before reading `count` or `size_bytes`."""
 
-    def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
-        """Keep uploads in the folder `root`, or in the S3 bucket `remote` if one is given. Call `open` before use."""
+    def __init__(
+        self, root: Path, remote: BucketFiles | None = None, *, list_file: Path | None = None
+    ) -> None:
+        """Keep uploads in the folder `root`, or in the S3 bucket `remote` if one is given. Call `open` before use.
+
+        With a `list_file`, the uploads are remembered there, and the caller must run `survey` after opening.
+        """
         super().__init__(root)
         self.remote = remote
         self.damaged = DamagedUploads(root)
         self.labels = LabelFiles(root / LABELS_FOLDER)
         self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
-        self._local_count = 0
-        self._local_bytes = 0
+        self.listed = UploadList(list_file)
+        self._has_list_file = list_file is not None
+        self._surveyed = threading.Event()
+        self._opened_at = -math.inf
 
     def open(self) -> None:
-        """Create the folder, delete partly written files and count the complete ones. S3 need not be reachable."""
+        """Create the folder and read the totals. S3 need not be reachable."""
         self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
-        self.labels.open()
+        self.listed.open()
         with self._lock:
             self.damaged.load()
-            self._local_count = self._local_bytes = 0
-            for _, state in self._local.files():
-                self._local_count += 1
-                self._local_bytes += state.st_size
         if self.remote is not None:
             self.remote.bucket.client()
             self.remote.index.is_listed()
+        self._opened_at = time.monotonic()
+        if not self._has_list_file or self._has_few_files():
+            deque(self.survey(), maxlen=0)
+
+    def _has_few_files(self) -> bool:
+        if self.count > FEW_FILES or self.listed.is_longer_than(FEW_FILES):
+            return False
+        names = chain(self.labels.names(), *map(self._local.names, range(256)))
+        return next(islice(names, FEW_FILES, None), None) is None
+
+    def survey(self) -> Iterator[None]:
+        """Correct the list by the files, and delete partly written ones. It yields after each short step.
+
+        This finds the files of an earlier release, a restore or a crash, and notices those that were lost.
+        """
+        if not self._surveyed.is_set():
+            yield from self.labels.measure()
+        for first in range(256):
+            listed, found = self.listed.starting_with(first), self._found(first)
+            differing = [key for key in listed | found if listed.get(key) != found.get(key, Location.LOST)]
+            for start in range(0, len(differing), ROWS_PER_STEP):
+                self._correct(differing[start : start + ROWS_PER_STEP])
+                yield
+            yield
+        self.listed.mark_complete()
+        self._surveyed.set()
+
+    def _found(self, first: int) -> dict[bytes, int]:
+        """Return the `Location` of each stored file whose hash starts with the byte `first`."""
+        in_bucket = () if self.remote is None else self.remote.index.stored(first, before_s=math.inf)
+        found: dict[bytes, int] = dict.fromkeys(in_bucket, Location.BUCKET)
+        for name in self._local.names(first):
+            if _NAME.fullmatch(name):
+                found[bytes.fromhex(name)] = Location.FOLDER
+            elif name.startswith("."):
+                with self._lock, suppress(OSError):  # a write in progress ends first
+                    (self.root / f"{first:02x}" / name).unlink()
+        return found
+
+    def _correct(self, digests: Collection[bytes]) -> None:
+        """Look at these files again, since they may have been written or deleted meanwhile, and list the result."""
+        with self._lock:
+            listed = self.listed.locations(digests)
+            for digest in digests:
+                if (size := self._local_size(digest)) is not None:
+                    self.listed.add(digest, Location.FOLDER, size)
+                elif self.remote is not None and digest in self.remote:
+                    self.listed.add(digest, Location.BUCKET)
+                elif digest in self.damaged.digests:
+                    self.listed.forget((digest,))
+                elif digest in listed and (self.remote is None or self.remote.index.is_listed()):
+                    self.listed.add(digest, Location.LOST)
+            self.listed.save()
+
+    def wait_for_totals(self) -> None:
+        """Wait a little for the first survey, if the totals are unknown without it."""
+        if not self.listed.is_complete:
+            self._surveyed.wait(max(self._opened_at + FIRST_SURVEY_SECONDS - time.monotonic(), 0))
+
+    def awaited(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of `digests` that are known to be damaged or lost uploads."""
+        listed = self.listed.locations(digests) if self.listed.lost_count else {}
+        lost = {digest for digest, location in listed.items() if location == Location.LOST}
+        return lost | self.damaged.digests.intersection(digests)
+
+    def has_lost(self, digest: bytes) -> bool:
+        """Return whether a file was uploaded and is gone, even if no survey has noticed that yet."""
+        return bool(self.listed.locations((digest,))) and digest not in self
+
+    def has_room(self) -> bool:
+        """Return whether lost files can come back and still leave the chain its disk space."""
+        if self.remote is not None:
+            return True
+        self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        return shutil.disk_usage(self.root).free > FREE_DISK_BYTES
 
     def close(self) -> None:
-        """Close the local database that lists the files in the S3 bucket, if a bucket is configured."""
+        """Close the list of uploads, and that of the S3 bucket if there is one."""
+        self.listed.close()
         if self.remote is not None:
             self.remote.index.close()
 
     @property
     def count(self) -> int:
         """Number of uploaded files, local and in the bucket."""
-        return self._local_count + (0 if self.remote is None else self.remote.index.count)
+        return self.listed.count + (0 if self.remote is None else self.remote.index.count)
 
     @property
     def size_bytes(self) -> int:
         """Total size of the uploaded images, local and in the bucket, and of the published labels."""
         return (
-            self._local_bytes
+            self.listed.size_bytes
             + self.labels.size_bytes
             + (0 if self.remote is None else self.remote.index.size_bytes)
         )
@@ -78,6 +172,7 @@ class UploadedFiles(HashedFiles):
         data = self.remote.get(digest, size=size)
         if data is None and was_stored and self.remote.index.state(digest) is not ObjectState.DELETING:
             self.damaged.add(digest, None)
+            self.listed.forget((digest,))
         return data
 
     def check(self, digest: bytes) -> int:
@@ -85,12 +180,9 @@ class UploadedFiles(HashedFiles):
         return len(self._local.get(digest) or b"")
 
     def _set_aside(self, digest: bytes) -> None:
-        path = Path(self.path(digest))
         with self._lock:
-            size = path.stat().st_size
-            self.damaged.add(digest, path)
-            self._local_count -= 1
-            self._local_bytes -= size
+            self.damaged.add(digest, Path(self.path(digest)))
+            self.listed.forget((digest,))
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._local or (self.remote is not None and digest in self.remote)
@@ -104,9 +196,13 @@ class UploadedFiles(HashedFiles):
 
     def size_of(self, digest: bytes) -> int | None:
         """Return the size in bytes of the uploaded file with the hash `digest`; None if the node does not have it."""
+        size = self._local_size(digest)
+        return self.remote.index.size_of(digest) if size is None and self.remote is not None else size
+
+    def _local_size(self, digest: bytes) -> int | None:
         with suppress(FileNotFoundError):
             return os.stat(self.path(digest)).st_size  # noqa: PTH116 - thousands at a time
-        return None if self.remote is None else self.remote.index.size_of(digest)
+        return None
 
     def written_before(self, time_s: float, *, first: int) -> list[bytes]:
         """Return the hashes that start with the byte `first` and whose files were stored before a Unix time."""
@@ -114,14 +210,18 @@ class UploadedFiles(HashedFiles):
         return [*self._local.written_before(time_s, first=first), *remote]
 
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
-        """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable."""
+        """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable.
+
+        Call `listed.save` after the last of several files.
+        """
         if self.remote is not None:
             self.remote.write(digest, data)
         with self._lock:
-            if self.remote is None and digest not in self._local:
+            if self.remote is not None:
+                self.listed.add(digest, Location.BUCKET)
+            elif digest not in self._local:
                 self._local.write(digest, data, time_s=time_s)
-                self._local_count += 1
-                self._local_bytes += len(data)
+                self.listed.add(digest, Location.FOLDER, len(data))
             self.damaged.discard(digest)
 
     def remove(self, digests: Iterable[bytes]) -> int:
@@ -131,10 +231,12 @@ class UploadedFiles(HashedFiles):
         call therefore works while the bucket is unavailable.
         """
         digests = list(digests)
-        removed = sum(map(self._remove_local, digests))
-        for digest in digests:
-            self.damaged.discard(digest)
-        return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
+        with self._lock:
+            self.listed.forget(digests)  # first, so that no crash makes a deleted file count as lost
+            removed = sum(map(self._remove_local, digests))
+            for digest in digests:
+                self.damaged.discard(digest)
+            return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
 
     def maintain(self) -> bool:
         """Do a small step of background work for the S3 bucket, and return whether more remains.
@@ -147,21 +249,21 @@ class UploadedFiles(HashedFiles):
         if self.remote.maintain():
             return True
         paths = [
-            Path(path) for path, _ in islice(self._local.files(), FILES_PER_STEP if self._local_count else 0)
+            Path(path) for path, _ in islice(self._local.files(), FILES_PER_STEP if self.listed.count else 0)
         ]
         for digest in (bytes.fromhex(path.name) for path in paths):
             if (data := self._local.get(digest)) is not None:
                 self.remote.write(digest, data)
-                if not self._remove_local(digest):  # it was deleted while it was being copied
-                    self.remote.index.begin_delete((digest,))
+                with self._lock:
+                    if self._remove_local(digest):
+                        self.listed.add(digest, Location.BUCKET)
+                        self.listed.save()
+                    else:  # it was deleted while it was being copied
+                        self.remote.index.begin_delete((digest,))
         return bool(paths)
 
     def _remove_local(self, digest: bytes) -> bool:
-        path = Path(self.path(digest))
-        with self._lock, suppress(FileNotFoundError):
-            size = path.stat().st_size
-            path.unlink()
-            self._local_count -= 1
-            self._local_bytes -= size
+        with suppress(FileNotFoundError):
+            Path(self.path(digest)).unlink()
             return True
         return False

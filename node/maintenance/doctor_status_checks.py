@@ -18,6 +18,13 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning("chain", stale["reason"], stale["cure"])
     if missing := status.get("missing_files"):
         yield _published_files(missing)
+        if lost := missing.get("lost"):
+            yield warning(
+                "lost uploads",
+                f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
+                f"if the number does not fall, add a peer that has them, {RESTORE_ADVICE}; "
+                "to give them up, stop the node and delete uploads.sqlite",
+            )
         if missing["damaged"]:
             found = f"objects/damaged has {missing['damaged']:,} of the uploads, for which no good copy was found yet"
             yield warning(

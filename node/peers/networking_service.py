@@ -180,6 +180,7 @@ def _open_image_folders(config: NodeConfig, runner: ChainRunner) -> ImageFolders
         config.layout.objects,
         fetched_bytes=config.fetched_images_mib * 2**20,
         remote=BucketFiles(config.image_store, config.layout.bucket_index) if config.image_store else None,
+        upload_list=config.layout.upload_list,
     )
     return replace(
         folders,

@@ -132,6 +132,11 @@ class DataDir:
         return self.root / "image-store.sqlite"
 
     @property
+    def upload_list(self) -> Path:
+        """The SQLite database that lists the images which were uploaded to the node, even if they were lost."""
+        return self.root / "uploads.sqlite"
+
+    @property
     def hidden_pictures(self) -> Path:
         """The folder that lists the images which the operator has hidden on this node."""
         return self.root / "hidden"

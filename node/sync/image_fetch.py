@@ -89,6 +89,8 @@ class WantedFiles:
 
     Such a file is requested directly, without first asking peers whether they have it.
     """
+    has_portraits: bool = False
+    """Whether the search is also for public portraits, which their author may never have uploaded."""
 
     @property
     def place(self) -> Place:

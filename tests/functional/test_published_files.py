@@ -4,13 +4,18 @@ import asyncio
 import random
 import shutil
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 
 import aiohttp
 import pytest
 
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import Stage
 from facechain.consensus.withhold_or_erase_requests import Erasure
-from facechain.node.image_store import on_demand, upkeep
+from facechain.media.portraits.options import PortraitOptions
+from facechain.media.portraits.recipe import PORTRAITS_SHA256
+from facechain.node.image_store import on_demand, portrait_searches, upkeep
 from facechain.node.image_store.fetched_cache import FetchedImages
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from facechain.node.maintenance.verify import Level, verify_data_dir
@@ -167,6 +172,60 @@ async def test_a_damaged_only_copy_is_kept_until_it_is_erased(tmp_path, builder,
         assert (await count(node)).damaged == len(copies(tmp_path, FIRST)) == 1
         await erase(node, builder, batch, 0)
         await node.until(lambda: not copies(tmp_path, FIRST))
+
+
+@pytest.mark.parametrize("cache_mib", [0, 1])
+async def test_lost_uploads_are_reported_and_come_back_as_uploads(tmp_path, builder, cache_mib):
+    folder = tmp_path / "a"
+    async with live_node(tmp_path / "b", builder.genesis, max_outbound=0) as peer:
+        async with live_node(folder, builder.genesis, peers=[peer]) as node:
+            batch = await register(node, builder)
+            await peer.until(lambda: peer.node.peering.images.fetched.count == len(IMAGES))
+        shutil.rmtree(folder / "objects")
+        async with live_node(folder, builder.genesis, max_outbound=0) as node:
+            assert (await count(node)).lost == len(IMAGES)
+            assert (
+                "lost 8 of its uploads" in list(examine_status((await ask(node, "/v1/status"))[1]))[-1].found
+            )
+        await erase(peer, builder, batch, 0)
+        async with live_node(folder, builder.genesis, peers=[peer], fetched_images_mib=cache_mib) as node:
+            images = node.node.peering.images
+            await node.until(lambda: (images.uploaded.count, images.uploaded.listed.lost_count) == (7, 0))
+            assert ((await count(node)).lost, images.fetched.count, copies(folder, FIRST)) == (0, 0, [])
+
+
+async def register_portraits(node, builder):
+    """Register `IMAGES` as portraits, without files."""
+    details = tuple(sorted((name, str(value)) for name, value in PortraitOptions().details().items()))
+    ids = []
+    for kind in (StageType.TRAINING, StageType.GENERATION, StageType.CLUSTERING):
+        stage = Stage(
+            stage_type=kind, artifact=PORTRAITS_SHA256, inputs=tuple(ids[-1:]), name="p", details=details
+        )
+        statement = builder.statement(SUBMITTER, stage)
+        await node.node.submit_block(builder.mine([statement]))
+        ids.append(statement.id)
+    payload, header = picture_batch(IMAGES)
+    header = replace(header, model=ids[0], clustering=ids[2])
+    await node.node.submit_block(builder.mine([builder.statement(SUBMITTER, payload, batch=header)]))
+
+
+async def test_portraits_are_missed_only_where_they_were_uploaded(tmp_path, builder, monkeypatch):
+    async with (
+        live_node(tmp_path / "a", builder.genesis) as node,
+        live_node(tmp_path / "b", builder.genesis, peers=[node]) as peer,
+    ):
+        await register_portraits(node, builder)
+        assert (await ask(node, route(FIRST), "PUT", FIRST.data))[0] == 201
+        await peer.until(lambda: peer.node.peering.images.fetched.count)
+        assert [(await count(each)).count for each in (node, peer)] == [0, 0]
+        monkeypatch.setattr(portrait_searches, "PATIENCE_SECONDS", 0)
+        for each in (node, peer):
+            await each.until(lambda each=each: not each.node.hub.images.fetcher._missing.at(each.height))
+        for path in copies(tmp_path, FIRST):
+            path.unlink()
+        await node.node.hub.images.upkeep.survey()
+        assert [(await count(each)).count for each in (node, peer)] == [1, 0]
 
 
 class Network:

@@ -77,7 +77,11 @@ def open_files(tmp_path, url):
     opened = []
 
     def open_one(at=url):
-        opened.append(UploadedFiles(tmp_path / "objects", BucketFiles(at, tmp_path / "index")))
+        opened.append(
+            UploadedFiles(
+                tmp_path / "objects", BucketFiles(at, tmp_path / "index"), list_file=tmp_path / "list"
+            )
+        )
         opened[-1].open()
         return opened[-1]
 
@@ -197,6 +201,19 @@ def test_a_damaged_object_waits_for_a_good_copy(open_files, s3, url):
     assert files.damaged.digests == {ONE.file_hash}
     files.write(ONE.file_hash, ONE.data)
     assert (files.damaged.digests, s3.cat_file(key(url, ONE))) == (set(), ONE.data)
+
+
+def test_uploads_count_as_lost_once_an_empty_bucket_was_listed(open_files, url):
+    files = open_files()
+    files.write(ONE.file_hash, ONE.data)
+    files.close()
+    files = open_files(f"{url}-new")
+    assert not files.listed.lost_count
+    settle(files)
+    list(files.survey())
+    assert files.awaited([ONE.file_hash]) == {ONE.file_hash}
+    files.write(ONE.file_hash, ONE.data)
+    assert (files.count, files.awaited([ONE.file_hash])) == (1, set())
 
 
 def test_a_producer_stores_its_images(url):

@@ -127,7 +127,7 @@ class ImageFileStore:
         files: UploadedFiles | None = None,
         max_file_bytes: int = OBJECT_BYTES_MAX,
     ) -> ImageFileStore:
-        """Create the image folder if necessary, delete partly written files, and count the stored images."""
+        """Create the image folder if necessary, and find out how many images it has."""
         folder = cls(
             root,
             quota_bytes=quota_bytes,
@@ -250,12 +250,14 @@ class ImageFileStore:
         """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
         self.files.check(digest)
         is_new = self._keep(digest, data)
+        self.files.listed.save()
         self._warn()
         return is_new
 
     def _keep(self, digest: bytes, data: bytes, *, is_checked: bool = False) -> bool:
         if not is_checked and not is_encrypted_image(data):
             check_image(data)
+        self.files.wait_for_totals()
         with self._lock:
             if digest in self.files:
                 self.promises += 1
@@ -277,7 +279,10 @@ class ImageFileStore:
         If a file cannot be stored, its error is raised. Other files may have been stored by then.
         """
         if self.files.remote is None:
-            kept = self._keep_in_order(files)
+            try:
+                kept = self._keep_in_order(files)
+            finally:
+                self.files.listed.save()
             self._warn()  # only once, because it queries the disk
             return kept
         with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:

@@ -105,10 +105,11 @@ class _NodeCollector:
 
 
 def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
-    """Both are NaN until the first count is complete."""
-    counts = missing or {"count": math.nan, "unavailable": math.nan}
+    """All are NaN until the first count is complete."""
+    counts = missing or {"count": math.nan, "unavailable": math.nan, "lost": math.nan}
     yield gauge("objects_missing", "Published files that this node lacks", counts["count"])
     yield gauge("objects_unavailable", "Missing files that no peer had either", counts["unavailable"])
+    yield gauge("objects_lost", "Uploads that have vanished and are not back yet", counts["lost"])
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:

@@ -40,6 +40,7 @@ class BackupItem:
 
 ITEMS: Final = (
     BackupItem(name="hidden", is_merged=True),
+    BackupItem(name="uploads.sqlite"),
     BackupItem(name="objects", is_merged=True),
     BackupItem(name="references", is_merged=True),
     BackupItem(name="erasures"),
@@ -131,7 +132,8 @@ def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
     known = _NOT_LISTED | {item.name for item in ITEMS}
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
-    others = (path for path in others if not path.name.startswith(DataDir(root=root).bucket_index.name))
+    lists = (DataDir(root=root).bucket_index.name, DataDir(root=root).upload_list.name)
+    others = (path for path in others if not path.name.startswith(lists))
     return tuple(sorted(path.name for path in others if _has_files(path)))
 
 

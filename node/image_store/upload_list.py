@@ -1,0 +1,195 @@
+"""Keeps an SQLite list of the files that were uploaded to this node, with their totals.
+
+The totals spare a starting node from looking at every file. The list lies outside the folder of uploads, so after that
+folder's loss it still says which files to keep as uploads again.
+
+The files are the truth, and `UploadedFiles.survey` corrects the list. A failure of the list is therefore only logged,
+and never fails a start, an upload or an erasure. The class is thread-safe, and its calls do file I/O.
+"""
+
+from __future__ import annotations
+
+import logging
+import sqlite3
+import threading
+import weakref
+from collections.abc import Collection, Iterable, Sequence
+from enum import IntEnum
+from pathlib import Path
+from typing import Any, Final
+
+VERSION: Final = 1
+ROWS_PER_STEP: Final = 512
+"""Most files in one query, and in one step of any work that goes through the list."""
+
+_SCHEMA: Final = f"""
+BEGIN;
+CREATE TABLE files (digest BLOB PRIMARY KEY, location INTEGER NOT NULL, size INTEGER NOT NULL) WITHOUT ROWID;
+CREATE INDEX lost ON files (digest) WHERE location = 2;
+CREATE TABLE totals (count INTEGER, size INTEGER, lost INTEGER, is_complete INTEGER);
+INSERT INTO totals VALUES (0, 0, 0, 0);
+CREATE TRIGGER added AFTER INSERT ON files BEGIN
+    UPDATE totals SET count = count + (new.location = 0), size = size + new.size, lost = lost + (new.location = 2);
+END;
+CREATE TRIGGER removed AFTER DELETE ON files BEGIN
+    UPDATE totals SET count = count - (old.location = 0), size = size - old.size, lost = lost - (old.location = 2);
+END;
+PRAGMA user_version = {VERSION};
+COMMIT;
+"""  # noqa: S608 - only a constant is inserted
+# Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
+_SETTINGS: Final = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA recursive_triggers = ON;"
+
+_log = logging.getLogger(__name__)
+
+
+class Location(IntEnum):
+    """Where an uploaded file was last seen."""
+
+    FOLDER = 0
+    BUCKET = 1
+    LOST = 2
+
+
+class UploadList:
+    """The hashes of a node's uploads. It is empty and stores nothing before `open` and after `close`."""
+
+    def __init__(self, path: Path | None) -> None:
+        """Keep the list in the file `path`, or in memory if that is None."""
+        self._path = path
+        self._lock = threading.RLock()
+        self._database: sqlite3.Connection | None = None
+        self._unsaved: list[tuple[bytes, int, int]] = []
+        self._last_error = ""
+        self.count = 0
+        """Number of files in the folder."""
+        self.size_bytes = 0
+        """Total size of the files in the folder."""
+        self.lost_count = 0
+        self.is_complete = False
+        """Whether the list has been compared with all the files at least once."""
+
+    def open(self) -> None:
+        """Read the totals, in a time that does not depend on the number of files."""
+        with self._lock:
+            self.close()
+            try:
+                self._connect(self._path)
+            except sqlite3.Error as error:
+                self._begin_again(error)
+
+    def close(self) -> None:
+        with self._lock:
+            self.save()
+            self._disconnect()
+
+    def add(self, digest: bytes, location: Location, size_bytes: int = 0) -> None:
+        """Note where a file is, and its size in the folder. One `save` then writes many such notes at once."""
+        with self._lock:
+            self._unsaved.append((digest, int(location), size_bytes))
+            self.count += location is Location.FOLDER
+            self.size_bytes += size_bytes
+
+    def save(self) -> None:
+        """Write what `add` has noted."""
+        with self._lock:
+            rows, self._unsaved = self._unsaved, []
+            self._change("INSERT OR REPLACE INTO files VALUES (?, ?, ?)", rows)
+
+    def forget(self, digests: Iterable[bytes]) -> None:
+        """Remove files from the list, so that they are not missed."""
+        with self._lock:
+            self.save()
+            self._change("DELETE FROM files WHERE digest = ?", [(digest,) for digest in digests])
+
+    def mark_complete(self) -> None:
+        """Record that the list has been compared with all the files."""
+        self._change("UPDATE totals SET is_complete = 1 WHERE NOT is_complete", [()])
+
+    def locations(self, digests: Collection[bytes]) -> dict[bytes, int]:
+        """Return the `Location` of each of these files that is listed."""
+        asked, found = list(digests), dict[bytes, int]()
+        for start in range(0, len(asked), ROWS_PER_STEP):
+            some = asked[start : start + ROWS_PER_STEP]
+            query = f"SELECT digest, location FROM files WHERE digest IN ({','.join('?' * len(some))})"  # noqa: S608 - only placeholders
+            found.update(self._rows(query, *some))
+        return found
+
+    def starting_with(self, first: int) -> dict[bytes, int]:
+        """Return the `Location` of each file whose hash starts with the byte `first`."""
+        query = "SELECT digest, location FROM files WHERE digest BETWEEN ? AND ?"
+        return dict(self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32))
+
+    def lost_after(self, digest: bytes) -> list[bytes]:
+        """Return the next few hashes of lost files, in ascending order."""
+        query = "SELECT digest FROM files INDEXED BY lost WHERE location = 2 AND digest > ? ORDER BY digest LIMIT ?"
+        return [row[0] for row in self._rows(query, digest, ROWS_PER_STEP)]
+
+    def is_longer_than(self, count: int) -> bool:
+        return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))
+
+    def _rows(self, query: str, *values: object) -> list[Any]:
+        with self._lock:
+            self.save()
+            try:
+                return [] if self._database is None else self._database.execute(query, values).fetchall()
+            except sqlite3.Error as error:
+                self._on_error(error)
+                return []
+
+    def _change(self, query: str, rows: Sequence[Sequence[object]]) -> None:
+        with self._lock:
+            if self._database is None or not rows:
+                return
+            try:
+                with self._database:
+                    self._database.executemany(query, rows)
+                self._read_totals(self._database)
+            except sqlite3.Error as error:
+                self._on_error(error)
+
+    def _on_error(self, error: sqlite3.Error) -> None:
+        if _is_damage(error):
+            self._begin_again(error)
+        elif str(error) != self._last_error:
+            self._last_error = str(error)
+            _log.warning("%s could not be used, and will be corrected later: %s", self._path, error)
+
+    def _begin_again(self, error: Exception) -> None:
+        """Replace a damaged list. Leave any other unusable one alone, as on a full disk, and work in memory."""
+        self._disconnect()
+        if self._path is not None and _is_damage(error):
+            _log.warning("%s is damaged, so the uploads are listed again: %s", self._path, error)
+            try:
+                for suffix in ("-wal", "-shm", ""):
+                    Path(f"{self._path}{suffix}").unlink(missing_ok=True)
+                self._connect(self._path)
+            except (OSError, sqlite3.Error) as failure:
+                error = failure
+            else:
+                return
+        _log.warning("%s cannot be used, so the uploads are listed in memory: %s", self._path, error)
+        self._connect(None)
+
+    def _connect(self, path: Path | None) -> None:
+        self._disconnect()
+        self._database = database = sqlite3.connect(path or ":memory:", check_same_thread=False)
+        weakref.finalize(self, database.close)  # a caller without a list file need not close its store
+        (version,) = database.execute("PRAGMA user_version").fetchone()
+        if version > VERSION:
+            raise sqlite3.NotSupportedError("a newer release wrote it")
+        database.executescript(_SETTINGS + ("" if version else _SCHEMA))
+        self._read_totals(database)
+
+    def _disconnect(self) -> None:
+        if self._database is not None:
+            self._database.close()
+            self._database = None
+
+    def _read_totals(self, database: sqlite3.Connection) -> None:
+        row = database.execute("SELECT count, size, lost, is_complete FROM totals").fetchone()
+        self.count, self.size_bytes, self.lost_count, self.is_complete = row[0], row[1], row[2], bool(row[3])
+
+
+def _is_damage(error: Exception) -> bool:
+    return getattr(error, "sqlite_errorname", "").startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))
