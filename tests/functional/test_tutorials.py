@@ -6,7 +6,7 @@ How a page is read:
 - The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
 - The exit code is 0, unless the page names another one before the next `sh` block.
 - A command with `…` in it is copied from the output of an earlier command.
-- `BATCH_ID` stands for the id that an earlier command printed after `batch`.
+- `LINK` stands for the first link to a batch that a command printed.
 - A `python` block is saved under the name in its first line.
 """
 
@@ -98,10 +98,10 @@ class Terminal:
             copied = find(commands, self.printed)
             assert copied, f"no command printed {commands}"
             commands = f"{copied[0]}\n"
-        if "BATCH_ID" in commands:
-            batch = re.search(r"^batch\s+([0-9a-f]{64})$", self.printed, re.MULTILINE)
-            assert batch, "no command printed a batch's id"
-            commands = commands.replace("BATCH_ID", batch[1])
+        if "LINK" in commands:
+            link = re.search(r"^link\s+(\S+)$", self.printed, re.MULTILINE)
+            assert link, "no command printed a link"
+            commands = commands.replace("LINK", link[1])
         self.count += 1
         log = self.logs / f"{self.count}.txt"
         log.touch()
