@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from types import TracebackType
@@ -26,6 +26,7 @@ from facechain.node.peers.admission import PeerAdmission
 from facechain.node.peers.equivocation_watch import EquivocationWatch
 from facechain.node.peers.operator_commands import PeerAdmin
 from facechain.node.peers.rules.bans import BanList
+from facechain.node.store.interface import Store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.sync.equivocation import Equivocations
 from support.chain import KIND_OF, PRODUCER, make_genesis, seed, solve
@@ -57,6 +58,7 @@ class LoneNode:
     limits: MempoolLimits = field(default_factory=MempoolLimits)
     deep_blocks: int = 2
     """Depth from which a reorganisation raises the alarm."""
+    open_store: Callable[[], Store] = MemoryStore.open
 
     def __post_init__(self) -> None:
         self.clock = Clock(self.genesis.time_ms)
@@ -73,7 +75,7 @@ class LoneNode:
 
     async def __aenter__(self) -> Self:
         self._stack = AsyncExitStack()
-        store = self._stack.enter_context(MemoryStore.open())
+        store = self._stack.enter_context(self.open_store())
         self.chain = ChainState.open(store, self.genesis)
         runner = ChainRunner.open(self.chain, self.now_ms, self.limits)
         self.runner = await self._stack.enter_async_context(runner)
