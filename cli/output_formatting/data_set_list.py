@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from ...node.client.base.data_set_listing import ListedDataSet
 
 
-def data_set_lines(entries: Iterable[ListedDataSet]) -> Iterator[str]:
+def data_set_lines(entries: Iterable[ListedDataSet], *, with_links: bool) -> Iterator[str]:
     """Yield a paragraph for each data set."""
     for number, entry in enumerate(entries):
         if number:
@@ -22,6 +22,8 @@ def data_set_lines(entries: Iterable[ListedDataSet]) -> Iterator[str]:
         yield from wrapped(f"{entry.short_id}  {mark}{title}")
         for name, value in _facts(entry):
             yield from wrapped(f"  {name:<10}  {' '.join(value.split())}")
+        if with_links:
+            yield f"  {'link':<10}  {entry.link}"
 
 
 def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:

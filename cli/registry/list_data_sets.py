@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from ...media.dataset.link import parse_link
+from ...node.client.base.node_url import without_credentials
 from ..common.options import api_option, data_dir_option, examples, json_option
 from ..common.output import emit, say
-from ..common.trusted_network import node_client
+from ..common.trusted_network import node_client, trusted_network
 from ..output_formatting.data_set_list import data_set_lines
 
 if TYPE_CHECKING:
@@ -40,13 +42,16 @@ def list_command(
     """List a node's published data sets, newest first.
 
     With WORDS, list only those that have every word in their title, or in the name of their model or author. Any author
-    may use any title. The list is the node's word, and `facechain fetch ID` checks a data set against the chain.
+    may use any title. The list is the node's word, and `facechain fetch` checks a data set against the chain.
     """
     from ...node.client.base.data_set_listing import list_data_sets
 
     with node_client(api, data_dir) as node:
         page = node.ask(lambda client: list_data_sets(client, " ".join(words), before=before, limit=limit))
-    emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets))
+    trusted = trusted_network(None, data_dir)
+    # An id can be fetched only from a trusted network. A link names its own.
+    with_links = trusted is None or any(parse_link(entry.link).network != trusted for entry in page.data_sets)
+    emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets, with_links=with_links))
     if as_json:
         return
     if not page.data_sets:
@@ -57,20 +62,16 @@ def list_command(
     say(
         f"{len(page.data_sets):,} of {page.total:,} shown. This list is the node's word, and was not checked."
     )
-    say(f"To download and check one: {shlex.join(['facechain', 'fetch', 'ID', *_node_option(api)])}")
+    same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
+    target = "'LINK'" if with_links else shlex.join(["ID", *same_node])
+    say(f"To download and check one: facechain fetch {target}")
     if page.next_before is not None:
-        options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *_node_option(api)]
+        options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *same_node]
         end = ["--"] * any(word.startswith("-") for word in words)
         say(f"Next page: {shlex.join(['facechain', 'list', *options, *end, *words])}")
 
 
-def _node_option(api: str) -> list[str]:
-    from ...node.client.base.node_url import without_credentials
-
-    return _if_typed("api", without_credentials(api))
-
-
 def _if_typed(option: str, value: str) -> list[str]:
     """Return an option for a suggested command, if the user gave it on the command line."""
-    source = click.get_current_context().get_parameter_source(option)
+    source = click.get_current_context().get_parameter_source(option.replace("-", "_"))
     return [f"--{option}", value] if source is ParameterSource.COMMANDLINE else []

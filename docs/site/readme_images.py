@@ -84,17 +84,24 @@ def varieties(_faces: Sequence[Image.Image], _work: Path) -> Image.Image:
 
 
 def explorer(_faces: Sequence[Image.Image], work: Path) -> Image.Image:
-    """Register the README's batch, and return its page in the explorer, down to the first row of faces."""
+    """Register the README's batch, and return its page in the explorer, down to the command that fetches it."""
     with running_node(work / "explorer") as (url, wallet):
         people = (*PORTRAITS, f"--count={FACES}", f"--seed={SEED}", f"--out={work / 'batch'}")
         printed = facechain(
-            "produce", *people, "--key=producer", f"--api={url}", wallet, "--wait=2", "--json"
+            "produce",
+            *people,
+            "--title=Test people",
+            "--key=producer",
+            f"--api={url}",
+            wallet,
+            "--wait=2",
+            "--json",
         )
         (batch,) = json.loads(printed)["receipt"]["batches"]
         with open_page(f"{url}/statement/{batch}", width=1200) as page:
             page.wait_for_function("() => [...document.images].every(image => image.complete)")
-            tile = page.locator("section[aria-labelledby=images] li").first.bounding_box()
-            clip = {"x": 0, "y": 0, "width": 1200, "height": tile["y"] + tile["height"] + 6}
+            panels = page.locator(".panels").first.bounding_box()
+            clip = {"x": 0, "y": 0, "width": 1200, "height": panels["y"] + panels["height"] + 24}
             page.screenshot(path=work / "explorer.png", clip=clip)
     return Image.open(work / "explorer.png").convert("RGB")
 

@@ -1,4 +1,4 @@
-"""What a data set's card and its Croissant file say about the built-in generators, which are known by their hashes.
+"""What a data set's card, its Croissant file and the explorer say about the built-in generators, which are known by their hashes.
 
 These are the facts of the models' own cards that a licence review or a study of bias asks for first.
 """
@@ -23,6 +23,10 @@ class ModelFacts:
     privacy: str
     file_bytes: int | None = None
     """The usual size of one image file."""
+    card: str = ""
+    """The path of the model's card in the package."""
+    figures: tuple[tuple[str, str], ...] = ()
+    """What the card measures, each with its result."""
 
 
 _PRIVACY: Final = (
@@ -55,6 +59,22 @@ PORTRAITS: Final = ModelFacts(
         "Heads turn only a little, and the only expression is a smile.",
     ),
     privacy=_PRIVACY,
+    file_bytes=25_000,
+    card="gan/assets/portraits/MODEL_CARD.md",
+    figures=(
+        ("Fréchet distance to real faces in DINOv2, at normal variety (other real faces: 97)", "353"),
+        ("Images whose nearest neighbour shows the same person, among 250 people of normal variety", "97.0%"),
+        (
+            "Pairs of strangers that a recogniser takes for one person, at normal variety (real faces: 0.1%)",
+            "0.53%",
+        ),
+        ("Accuracy on LFW of a recogniser that learned from 16,000 portraits of high variety", "87.6%"),
+        ("Images that closely match one of 6,774 real faces, about a third of those behind it", "0 of 1,000"),
+        (
+            "AUC of three membership attacks on its last training run, which is no better than guessing",
+            "0.48 to 0.51",
+        ),
+    ),
 )
 CELEBA: Final = ModelFacts(
     lineage=(
@@ -69,6 +89,7 @@ CELEBA: Final = ModelFacts(
     ),
     limits=("The faces have 32x32 pixels.",),
     privacy=_PRIVACY,
+    card="gan/assets/MODEL_CARD.md",
 )
 VARIETIES: Final = {
     "low": "The faces have fewer flaws than at normal variety, and are more alike.",

@@ -20,8 +20,8 @@ from ...media.portraits.labels import person_attributes, portrait_request
 from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
 from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
 from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.views.data_sets import DataSetReader
 from ..api.views.image_registrations import stage_summary
-from ..api.views.provenance import provenance_view
 from ..bounded_dict import put_bounded
 
 if TYPE_CHECKING:
@@ -54,11 +54,12 @@ class PartLabels:
         self._attributes: dict[str, Column] = {}
         self.recipe: PortraitRecipe | None = None
         """The published seed and options. None for a private batch, and for images that are not portraits."""
-        details = generation_details(provenance_view(snapshot, statement.id))
+        header = statement.header.batch
+        details = {} if header is None else DataSetReader(snapshot, None).generation_details(header)
         if payload.seed is not None and DECLARED_ORIGIN not in details.items():
             with suppress(ConfigError):
                 self.recipe = PortraitRecipe(seed=payload.seed, options=PortraitOptions.from_details(details))
-        self.is_provable = self.recipe is not None and _names_portraits(snapshot, statement.header.batch)
+        self.is_provable = self.recipe is not None and _names_portraits(snapshot, header)
         """Whether any auditor has all that is needed to generate the images again."""
 
     def column(self, name: str) -> Column:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -18,8 +19,8 @@ from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import read_uint
 from ..api.views.batch_parts import group_parts
+from ..api.views.data_sets import DataSetReader, common_size
 from ..api.views.image_registrations import stage_summary
-from ..api.views.provenance import provenance_view
 from ..index.chain_index import Place
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .image_grid import Page, add_revocation_status, face_view
@@ -31,6 +32,7 @@ CLUSTERS_LISTED_MAX: Final = 1_000
 """With more clusters, visitors type a number instead of choosing from a list."""
 PEOPLE_PER_PAGE: Final = 12
 FACES_PER_ROW: Final = 8
+PREVIEW_FACES: Final = 8
 NUMBER_MAX: Final = 2**32 - 1
 
 
@@ -91,6 +93,13 @@ class DataSet:
     def _counts(self, name: str) -> dict[str, int]:
         counts = np.bincount(self._column(name), minlength=len(ATTRIBUTES[name]))
         return dict(zip(ATTRIBUTES[name], counts.tolist(), strict=True))
+
+    def preview(self) -> list[dict[str, Any]]:
+        """Return a few images from all over the batch, of those that this node shows and that are not withdrawn."""
+        total = int(self._starts[-1])
+        spread = [at * total // (2 * PREVIEW_FACES) for at in range(2 * PREVIEW_FACES)]
+        faces = (face for at in dict.fromkeys((*spread[::2], *spread[1::2])) for face in self._faces([at]))
+        return list(islice((face for face in faces if face["held"] and not face["against"]), PREVIEW_FACES))
 
     def browse(self, wanted: Mapping[str, int], number: int) -> dict[str, Any]:
         """Return page `number` of the images with the `wanted` labels. Labels that the batch lacks are ignored.
@@ -164,18 +173,22 @@ def data_set_view(
     data = DataSet(
         snapshot, objects, [_Part(place=at, labels=labels.of(snapshot, part)) for at, part in found]
     )
-    model = stage_summary(snapshot, header.model)
+    reader, headers = DataSetReader(snapshot, objects), [part.header.batch or header for _, part in found]
+    published = snapshot.catalogue.published_parts(snapshot, [part.id for _, part in found])
     return {
         **data.summary(),
         **data.browse(read_filters(query), number),
         # If these images were registered before, the group's id leads to that registration and not to this one.
-        "id": (
-            header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id
-        ).hex(),
+        "id": header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id,
+        "title": snapshot.catalogue.title(snapshot, headers[0]),
+        "author": found[0][1].author.hex(),
+        **common_size(headers),
+        "download_bytes": reader.download_bytes(published) if published else None,
+        "preview": data.preview(),
         "is_whole": is_whole,
         "parts": [part.id.hex() for _, part in found],
-        "model": model,
-        "trail": provenance_view(snapshot, statement_id),
+        "model": stage_summary(snapshot, header.model),
+        "terms": reader.terms(header),
         "filter": stage_summary(snapshot, header.filter),
         "publication": snapshot.files.publication_at(snapshot.chain, stored[0]).value,
         "is_provable": all(labels.of(snapshot, part).is_provable for _, part in found),

@@ -1,4 +1,4 @@
-"""Prepares the data for the explorer's gallery pages, which show batches, clusters, models and producers.
+"""Prepares the data for the explorer's gallery pages, which show data sets, batches, clusters, models and producers.
 
 It chooses sample images for each batch, and the most typical image of each cluster (group of similar images).
 It never chooses an image that was withdrawn, or that was signed by a key later found to be compromised.
@@ -15,10 +15,12 @@ from ...consensus.audit.combine_registrations import result_of
 from ...consensus.enums_and_permissions import Kind, Role, StageType
 from ...consensus.image_records import NO_CLUSTER, RECORD_BYTES
 from ...consensus.payloads import Stage
+from ...media.dataset.built_in_models import facts_of
 from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_file_storage import ImageFileStore
 from ..api.views.accounts import role_entries
+from ..api.views.data_sets import DataSetQuery, data_sets_view
 from ..api.views.image_registrations import stage_summary
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
@@ -36,6 +38,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 FACES_OF_A_BATCH: Final = 12
+FACES_OF_A_DATA_SET: Final = 4
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
 """Maximum number of images in a batch or cluster that are tried as the gallery's sample. Withdrawn ones are skipped."""
@@ -53,6 +56,18 @@ class Gallery:
         self._snapshot = snapshot
         self._objects = objects
         self._faces = ImageStatuses(snapshot)
+
+    def data_sets(self, query: DataSetQuery) -> dict[str, Any]:
+        """Return a page of the API's list of data sets, with a few sample images for each."""
+        page = data_sets_view(self._snapshot, self._objects, query)
+        for item in page["data_sets"]:
+            samples = (
+                face
+                for part in item["parts"][:FACES_OF_A_DATA_SET]
+                for face in self.batch(bytes.fromhex(part), faces=FACES_OF_A_DATA_SET).get("faces", ())
+            )
+            item["faces"] = list(islice(samples, FACES_OF_A_DATA_SET))
+        return page
 
     def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
         """Return the data for the gallery's summary of one batch: author, size and up to `faces` sample images.
@@ -85,6 +100,7 @@ class Gallery:
             shown = list(islice(verified_indexes(order, opened, self._faces), faces))
         return {
             **card,
+            "title": snapshot.catalogue.title(snapshot, opened.batch),
             "images": len(clusters),
             "clusters": int((names != NO_CLUSTER).sum()),
             "public": opened.batch.public,
@@ -131,6 +147,7 @@ class Gallery:
             "height": entry.height,
             "time_ms": self._snapshot.header_at(entry.height).header.time_ms,
             "stage": stage_view(payload) if isinstance(payload, Stage) else None,
+            "built_in": facts_of(payload.artifact) if isinstance(payload, Stage) else None,
             "result": result_of(reasons).value,
             "reasons": reasons_view(reasons),
             "batches": len(batches),

@@ -1,4 +1,4 @@
-"""Serves the explorer's gallery pages: image batches, groups of similar images, models and organisations."""
+"""Serves the explorer's gallery pages: data sets, batches, groups of similar images, models and organisations."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from ...consensus.enums_and_permissions import Kind, StageType
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.error_responses import STATEMENT_NOT_FOUND, not_found
 from ..api.base.limits import FACES_PER_PAGE
-from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
+from ..api.base.parameters import optional_uint, path_hash, query_uint, read_hash, read_uint
+from ..api.handlers.data_set_handlers import search_words
 from ..api.handlers.server_config_and_context import ApiContext, context_of
+from ..api.views.data_sets import DataSetQuery
 from ..index.catalogue import Catalogue, CatalogueEntry
 from ..proofs.key_names import names_of
 from .gallery_data import Gallery, clusters_of, producers_view
@@ -23,6 +25,7 @@ from .page_helpers import Page, show_page
 from .revocation_status import ImageStatuses
 
 BATCHES_PER_PAGE: Final = 6
+CARDS_PER_PAGE: Final = 12
 MODELS_PER_PAGE: Final = 10
 BLOCKS_COUNTED: Final = 1_000
 """Number of recent blocks over which the pages count each producer's mined blocks."""
@@ -37,6 +40,16 @@ def recently_mined(context: ApiContext, producer: bytes | None = None) -> list[t
     return [
         (node.height, node.producer) for node in latest if node.height and producer in {None, node.producer}
     ]
+
+
+async def data_sets(request: web.Request) -> web.Response:
+    """Show a page of the published data sets, newest first."""
+    context = context_of(request)
+    query = DataSetQuery(
+        words=search_words(request), before=optional_uint(request, "before"), limit=CARDS_PER_PAGE
+    )
+    listing = await context.reader.view(lambda snapshot: Gallery(snapshot, context.objects).data_sets(query))
+    return await show_page(request, "data_sets.html", listing=listing, query=query)
 
 
 async def gallery(request: web.Request) -> web.Response:
@@ -144,6 +157,7 @@ async def producers(request: web.Request) -> web.Response:
 
 
 PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
+    ("GET", "/datasets", data_sets),
     ("GET", "/gallery", gallery),
     ("GET", "/gallery/{batch}", clusters),
     ("GET", "/models", models),

@@ -19,27 +19,24 @@ WAITING_LISTED: Final = 5
 
 
 def chain_activity(snapshot: ChainSnapshot, catalogue: Catalogue) -> dict[str, Any]:
-    """Return the chain's totals, and the interval and images of each recent block, oldest first.
+    """Return the chain's totals, the intervals of the newest blocks, and the images of the newest that have any.
 
     The first block has no interval, because the genesis may have been written long before mining began.
     """
     heights = range(max(snapshot.height - BLOCKS_CHARTED, 0), snapshot.height + 1)
     blocks: list[dict[str, Any]] = []
     for parent, block in pairwise(map(snapshot.header_at, heights)):
-        counts = snapshot.counts.get(snapshot.chain, block.hash)
         seconds = max(block.header.time_ms - parent.header.time_ms, 0) / 1000
-        blocks.append(
-            {
-                "height": block.height,
-                "seconds": round(seconds, 1) if parent.height else None,
-                "images": None if counts is None else counts.images,
-            }
-        )
+        blocks.append({"height": block.height, "seconds": round(seconds, 1) if parent.height else None})
     intervals = [block["seconds"] for block in blocks if block["seconds"] is not None]
     return {
         "images": sum(run.rows for run in checked_live_runs(snapshot.chain.reader, Table.PIXEL_RUNS)),
         "models": catalogue.counted(snapshot, StageType.TRAINING).total(),
         "blocks": blocks,
+        "blocks_with_images": [
+            {"height": height, "images": images}
+            for height, images in catalogue.images_per_block(snapshot, BLOCKS_CHARTED)
+        ],
         "median_seconds": round(median(intervals), 1) if intervals else None,
         "target_seconds": snapshot.genesis.params.spacing_ms / 1000,
         "hashes_per_block": block_work(snapshot.tip.header.bits),

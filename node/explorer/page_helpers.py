@@ -7,12 +7,14 @@ import re
 import shlex
 from collections.abc import Awaitable, Callable
 from typing import Any
+from urllib.parse import quote
 
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from ..api.base.error_responses import ApiProblem, bad_request
 from ..api.base.parameters import late_body
+from ..api.handlers.data_set_handlers import link_to, public_address
 from ..api.handlers.server_config_and_context import context_of
 from ..api.views.node_status import live_status
 from ..proofs.key_names import names_of
@@ -35,7 +37,21 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
 
 def node_url(request: web.Request) -> str:
     """Return this node's address for a command that visitors copy. The page's script corrects it behind a proxy."""
-    return shlex.quote(f"{request.scheme}://{request.host}")
+    return shlex.quote(public_address(request))
+
+
+def link_view(request: web.Request, batch: bytes) -> dict[str, Any]:
+    """Return a batch's link in two pieces, which are safe between a shell's single quotes.
+
+    Without the setting `public_url`, the node's address is a guess, which the page's script corrects behind a proxy.
+    """
+    link = link_to(request, batch)
+    node = link.node.rstrip("/")
+    return {
+        "node": quote(node, safe=":/[]%+"),
+        "path": str(link).removeprefix(node),
+        "is_guessed": context_of(request).config.public_url is None,
+    }
 
 
 def peer_address(request: web.Request) -> str:

@@ -11,23 +11,22 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.audit.combine_registrations import result_of
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.error_responses import bad_request, not_found
+from ..api.base.error_responses import not_found
 from ..api.base.image_not_found_response import judge_missing, search_of
-from ..api.base.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
+from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_uint
+from ..api.handlers.data_set_handlers import search_words
 from ..api.handlers.read_handlers import read_block_name
 from ..api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
+from ..api.views.data_sets import DataSetQuery
 from ..api.views.equivocations import counts_view, equivocations_view, key_view
 from ..api.views.image_registrations import image_view
 from ..api.views.node_status import peer_view, stored_status
 from ..api.views.provenance import provenance_view
-from ..api.views.revocation_status import reasons_view, revocation_status_view
-from ..api.views.statements import MempoolStatus, statement_view
-from ..proofs.revocation_status import RevocationReader
+from ..api.views.revocation_status import revocation_status_view
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
@@ -35,14 +34,15 @@ from .block_list import BlockList
 from .check_upload_page import audit_form, audit_image
 from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
-from .image_grid import face_page, is_held, newest_faces
+from .image_grid import face_page, is_held
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
 from .rendering import static_files
-from .search import find, find_models
+from .search import find, find_models, find_titles
+from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
 
-PAGE_MAX: Final = 10_000_000
+DATA_SETS_AT_HOME: Final = 6
 BATCHES_OF_A_KEY: Final = 3
 """Number of recent batches shown on a key's account page."""
 STATIC_CACHE: Final = "public, max-age=31536000, immutable"
@@ -64,18 +64,19 @@ class HomePageCache:
 
 
 FIRST_PAGE: Final[web.AppKey[HomePageCache]] = web.AppKey("first-page", HomePageCache)
-LABELS: Final[web.AppKey[LabelCache]] = web.AppKey("labels", LabelCache)
 
 
 async def index(request: web.Request) -> web.Response:
-    """Show the home page: the tip, the newest images and the latest blocks."""
+    """Show the home page: the newest data sets, the tip and the latest blocks."""
     text = request.query.get("before")
     before = None if text is None else read_uint(text, "before")
     context, last = context_of(request), request.app[FIRST_PAGE]
 
     def compute(snapshot: ChainSnapshot) -> tuple[Any, Any]:
         listed = last.folding.rows(snapshot, before)
-        return listed, newest_faces(snapshot, context.objects) if before is None else []
+        if before is not None:
+            return listed, None
+        return listed, Gallery(snapshot, context.objects).data_sets(DataSetQuery(limit=DATA_SETS_AT_HOME))
 
     if before is not None:
         listed, newest = await context.reader.view(compute)
@@ -120,36 +121,6 @@ async def block(request: web.Request) -> web.Response:
     return await show_page(request, "block.html", block=view, faces=faces)
 
 
-async def statement(request: web.Request) -> web.Response:
-    """Show one statement. A mined batch is shown as a data set."""
-    statement_id = path_hash(request, "id")
-    number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
-    context, labels, query = context_of(request), request.app[LABELS], request.query
-
-    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> tuple[Any, Any, Any, Any]:
-        from .data_set import data_set_view
-
-        data = data_set_view(snapshot, statement_id, context.objects, labels, query=query, number=number)
-        statements = () if data or pooled.statement is None else (pooled.statement,)
-        faces = face_page(
-            statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
-        )
-        reasons = RevocationReader(snapshot.chain, snapshot.state).of_statement(statement_id)
-        return statement_view(snapshot, statement_id, pooled), data, faces, reasons
-
-    view, data, faces, reasons = await context.statement_view(statement_id, compute)
-    return await show_page(
-        request,
-        "batch.html" if data else "statement.html",
-        node_url=node_url(request),
-        data=data,
-        statement=view,
-        faces=faces,
-        against=result_of(reasons).value,
-        reasons=reasons_view(reasons),
-    )
-
-
 async def image(request: web.Request) -> web.Response:
     """Show one registered image with its provenance (figure 11 of the PPSA-GAN paper)."""
     digest = path_hash(request, "hash")
@@ -165,7 +136,9 @@ async def image(request: web.Request) -> web.Response:
         trail = provenance_view(snapshot, bytes.fromhex(first["batch"]))
         stored = snapshot.chain.statement(bytes.fromhex(first["batch"]))
         view["is_provable"] = stored is not None and request.app[LABELS].of(snapshot, stored[1]).is_provable
-        return view, first, trail, is_held(context.objects, bytes.fromhex(first["file_hash"]))
+        objects, file_hash = context.objects, bytes.fromhex(first["file_hash"])
+        view["is_regenerated"] = objects is not None and objects.is_regenerated(file_hash)
+        return view, first, trail, is_held(objects, file_hash)
 
     view, first, trail, held = await context.reader.view(compute)
     return await show_page(
@@ -240,16 +213,18 @@ async def network(request: web.Request) -> web.Response:
 
 async def search(request: web.Request) -> web.Response:
     """Search for a height, name or hash. Redirect to a single result, or list several."""
-    wanted = request.query.get("q", "").strip()
-    if len(wanted) > SEARCH_CHARACTERS_MAX:
-        raise bad_request("q", expected=f"at most {SEARCH_CHARACTERS_MAX} characters", got=len(wanted))
+    wanted = search_words(request)
     if not wanted:
         return await show_page(request, "search.html", wanted="", found=[])
     context = context_of(request)
     found = await find(context, wanted)
-    if all(result.kind == "account" for result in found):  # no model's name can divert a height or a hash
+    if all(
+        result.kind == "account" for result in found
+    ):  # no title or model name can divert a height or a hash
         found += await context.reader.view(
-            lambda snapshot: find_models(snapshot, request.app[CATALOGUE], wanted)
+            lambda snapshot: (
+                find_models(snapshot, request.app[CATALOGUE], wanted) + find_titles(snapshot, wanted)
+            )
         )
     if len(found) == 1:
         return web.Response(status=303, headers={"Location": root_of(request) + found[0].page})

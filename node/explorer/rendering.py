@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import describe_review
 from ...consensus.audit.model_terms import image_terms, model_terms
+from ...media.dataset.download_size import rounded_size
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
@@ -110,6 +111,7 @@ def environment() -> Environment:
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )
+    made.filters.update(rounded_size=rounded_size)
     made.globals.update(static_version=static_version(), terms=TERMS, batch_terms=batch_terms)
     return made
 

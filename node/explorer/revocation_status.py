@@ -25,9 +25,15 @@ class ImageStatuses:
     def of_batch(self, batch: bytes) -> Result:
         """Return a batch's revocation status, such as verified, withdrawn or disputed."""
         if batch not in self._batches:
-            opened = self._open(batch)
-            at_hand = None if opened is None else opened.statement
-            self._batches[batch] = result_of(self._standings.of_statement(batch, at_hand=at_hand))
+            opened, chain = self._open(batch), self._snapshot.chain
+            header = None if opened is None else opened.batch
+            if header is None and (place := chain.place_of(batch)) is not None:
+                header = chain.header_at(place)[1].batch
+            self._batches[batch] = (
+                result_of(self._standings.of_statement(batch))
+                if header is None
+                else self._standings.result_of_batch(batch, header)
+            )
         return self._batches[batch]
 
     def _open(self, batch: bytes) -> CachedBatch | None:

@@ -1,4 +1,4 @@
-"""Resolves the text in the explorer's search field: a height, the name of a key or model, or a full or abbreviated hash."""
+"""Resolves the text in the explorer's search field: a height, a title, the name of a key or model, or a hash."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from typing import Final
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.accounts import role_entries
-from ..api.views.batch_parts import group_parts
+from ..api.views.data_sets import batch_ids
+from ..index.batch_groups import PREFIX_DIGITS_MIN
 from ..index.catalogue import Catalogue
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
@@ -35,9 +36,9 @@ class SearchResult:
     name: str
     """The result's identifier: a block height, or a hash or key of 64 hex digits."""
     label: str = ""
-    """A model's name and version."""
+    """A model's name and version, or a data set's title."""
     author: str = ""
-    """The key that registered a model. Anyone may use any name, so it tells models of one name apart."""
+    """The key that registered a model or data set. Anyone may use any name, so it tells those of one name apart."""
 
     @property
     def page(self) -> str:
@@ -49,7 +50,7 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
     """Return the blocks, statements, images and accounts that match the text in the explorer's search field.
 
     The text is tried as a block height, then as the name of an account, and last as the beginning of a hash
-    or key. The whole id of a batch's group leads to its first part.
+    or key, or of the id of a batch's group.
     """
     wanted = " ".join(text.split())
     if _HEIGHT.fullmatch(wanted):
@@ -67,10 +68,26 @@ async def find(context: ApiContext, text: str) -> list[SearchResult]:
         if pool.get_by_id(digest) is not None or pool.dropped(digest) is not None:
             return [SearchResult(kind="statement", name=start)]
     found = await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
-    if found or len(start) < DIGITS:
+    if found or len(start) < PREFIX_DIGITS_MIN:
         return found
-    parts = await context.reader.view(lambda snapshot: group_parts(snapshot, bytes.fromhex(start)))
-    return [SearchResult(kind="statement", name=part.hex()) for part in parts[:1]]
+    groups = await context.reader.view(lambda snapshot: batch_ids(snapshot, start))
+    return [SearchResult(kind="statement", name=group.hex()) for group in groups]
+
+
+def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
+    """Return the newest data sets that match the text and have one of its words in their title."""
+    digits = _HASH.fullmatch(text.lower())
+    if digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN:
+        return []  # a title that quotes a hash must not hide that nothing has this hash
+    names, words = names_of(snapshot.chain, snapshot.state), text.casefold().split()
+    found, _ = snapshot.catalogue.data_sets(snapshot, text, names, before=None, limit=FOUND_MAX)
+    return [
+        SearchResult(
+            kind="statement", name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex()
+        )
+        for entry in found
+        if entry.title and any(word in entry.title.casefold() for word in words)
+    ]
 
 
 def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> list[SearchResult]:

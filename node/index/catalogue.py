@@ -15,6 +15,7 @@ from itertools import groupby, islice
 from typing import Final, Protocol
 
 from ...consensus.audit.batch_groups import choose_parts
+from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.payloads import ImageBatch, Stage
@@ -88,6 +89,7 @@ class Catalogue(GroupIndex):
         self._data_sets: list[DataSetEntry] = []
         self._split: dict[bytes, list[DataSetEntry]] = {}
         """The data sets of several parts, by group."""
+        self._measurements: dict[bytes, list[bytes]] = {}
         # These are looked up by the ids of statements on the chain, so a reorganisation need not clear them.
         self._published: dict[bytes, PublishedPart] = {}
         self._titles: dict[bytes, str] = {}
@@ -114,6 +116,21 @@ class Catalogue(GroupIndex):
         with self._at(snapshot.chain):
             entries = self._entries.get((StageType.TRAINING, None), ())
             return [(entry, self._model_labels[entry.id]) for entry in entries]
+
+    def measurements(self, snapshot: HasChain, model: bytes) -> tuple[bytes, ...]:
+        """Return the ids of a model's evaluations and privacy reports."""
+        with self._at(snapshot.chain):
+            return tuple(self._measurements.get(model, ()))
+
+    def title(self, snapshot: HasChain, header: BatchHeader) -> str | None:
+        """Return the title of any batch on the chain, or None if it has none."""
+        with self._at(snapshot.chain):
+            return self._titles.get(header.clustering)
+
+    def published_parts(self, snapshot: HasChain, ids: Sequence[bytes]) -> tuple[PublishedPart, ...]:
+        """Return the parts with these ids, which must be on the chain, or none unless all are published."""
+        with self._at(snapshot.chain):
+            return self._parts(ids)
 
     def images_per_block(self, snapshot: HasChain, limit: int) -> list[tuple[int, int]]:
         """Return the height and the number of images of the newest blocks that register any, oldest first."""
@@ -147,7 +164,6 @@ class Catalogue(GroupIndex):
         return replace(entry, id=first.id)
 
     def _parts(self, ids: Sequence[bytes]) -> tuple[PublishedPart, ...]:
-        """Return the parts with these ids, or none unless all of them are published."""
         parts = tuple(filter(None, map(self._published.get, ids)))
         return parts if len(parts) == len(ids) else ()
 
@@ -184,6 +200,9 @@ class Catalogue(GroupIndex):
             self._model_labels[statement] = model_label(stage.name, dict(stage.details).get(VERSION_DETAIL))
             if is_unpublished(stage.details):
                 self._unpublished_models.add(statement)
+        elif stage.stage_type in MEASUREMENTS:
+            for model in stage.inputs:
+                self._append(self._measurements.setdefault(model, []), statement)
         elif title := title_in(stage.details):
             self._titles[statement] = title
 

@@ -28,7 +28,7 @@ from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, BatchHeader, Statement
-from ..index.chain_index import ChainReader, Place, RecordPlace
+from ..index.chain_index import ChainReader, Place, RecordPlace, batch_references
 from ..index.errors import RowDamaged
 from .key_names import names_of
 from .related_statements import RelatedStatements
@@ -141,17 +141,22 @@ class RevocationReader:
             stages = self._stages_of_batch(found)
         return reasons_of_statement(self._facts(statement, stages), stage_type)
 
-    def result_of_batch(self, batch: bytes, header: BatchHeader) -> Result:
-        """Return whether a batch is verified, withdrawn or disputed, even if it was pruned.
+    def of_batch(self, batch: bytes, header: BatchHeader, *, measurements: bool) -> tuple[Reason, ...]:
+        """Return the reasons why a batch is revoked, even if it was pruned.
 
-        This skips the model's measurements. They cannot change the result, and the search for them takes longer with
-        every batch of the model.
+        With `measurements`, they include notes on withdrawn measurements of its model. Those cannot change the
+        result, and the search for them takes longer with every batch of the model.
         """
-        return result_of(reasons_of_statement(self._facts(batch, self.sources_of(header)), None))
+        stages = self._stages(batch_references(header), header.model if measurements else ABSENT)
+        return reasons_of_statement(self._facts(batch, stages), None)
+
+    def result_of_batch(self, batch: bytes, header: BatchHeader) -> Result:
+        """Return whether a batch is verified, withdrawn or disputed."""
+        return result_of(self.of_batch(batch, header, measurements=False))
 
     def sources_of(self, header: BatchHeader) -> tuple[StageFact, ...]:
         """Return the stages that a batch names, and those that they build on."""
-        return self._stages((header.model, header.clustering, header.filter), ABSENT)
+        return self._stages(batch_references(header), ABSENT)
 
     def _read_batch(self, place: Place) -> _BatchFacts | None:
         statement = self._chain.statement_at(place)

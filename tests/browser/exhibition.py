@@ -13,6 +13,7 @@ from support.pictures import make_picture
 
 FACES = 300
 FEW = 12
+PEOPLE = 12
 COMMAND = (sys.executable, "-m", "facechain")
 WAIT_SECONDS = 600
 
@@ -26,18 +27,20 @@ class Exhibition:
         self._options = ("--api", self.url, "--data-dir", network["wallet"])
 
     def fill(self):
-        """Register three batches, then withdraw some of it and attest one face."""
+        """Register four batches, then withdraw some of it and attest one face."""
         faces = self._produce("faces", FACES)
+        people = ("--generator=portraits", "--per-person=4", "--title=Test <people>, four times each")
+        self._produce("people", PEOPLE * 4, *people)
         gone = self._submit("gone", range(FEW))
         self._submit("hidden", range(FEW, 2 * FEW), "--private")
         self.run("retract", self.batch_of(faces[0]), "--record", "1", "--reason", "Looks like a <person>")
         self.run("retract", self.batch_of(gone[0]), "--reason", "The wrong model")
         self.run("attest", str(faces[0]), "--note", "cpu", key="submitter")
 
-    def _produce(self, name, count):
+    def _produce(self, name, count, *options):
         """Make and register faces; return their files in order."""
         self.run(
-            "produce", "--count", str(count), "--clusters", str(count // 12), "--out", str(self.root / name)
+            "produce", f"--count={count}", f"--clusters={count // 12}", f"--out={self.root / name}", *options
         )
         return sorted((self.root / name / "images").iterdir())
 

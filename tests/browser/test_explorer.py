@@ -153,6 +153,19 @@ async def test_no_page_is_wider_than_a_telephone(browser: Browser) -> None:
             assert wide <= 0, f"{path} is {wide} pixels wider than the screen"
 
 
+async def test_batch_page_shows_images_on_the_first_screen(browser: Browser, tmp_path: Path) -> None:
+    async with serve(objects=tmp_path) as served, browse(browser) as (context, _):
+        write_objects(tmp_path, (await register(served.node)).pictures)
+        page = await context.new_page()
+        await page.goto(served.server.url)
+        await page.click(".set h3 a")
+        assert await page.inner_text(".command code") == f"facechain fetch '{page.url}'"
+        for width in (320, 1280):
+            await page.set_viewport_size({"width": width, "height": 560})
+            box = await page.locator("img.face").first.bounding_box()
+            assert box["y"] + box["height"] < 560
+
+
 async def look_up(page: Page, data: bytes) -> str:
     """Choose a picture and return what is said of it."""
     await page.set_input_files("#picture", FilePayload(name="a.png", mimeType="image/png", buffer=data))

@@ -56,9 +56,14 @@ def visits(url):
     faces = ask(f"/v1/batches/{public['id']}/images", limit=5)["images"]
     unseen = ask(f"/v1/batches/{private['id']}/images", limit=1)["images"][0]
     valid_file = _ask(f"{url}/v1/objects/{faces[2]['file_hash']}")
+    (people,) = ask("/v1/datasets", q="people")["data_sets"]
+    portraits = next(item for item in batches if item["id"] == people["id"])["batch"]["model"]
     pages = {
         "home": "/",
         "blocks": "/?before=3",
+        "data-sets": "/datasets",
+        "batch-people": people["link"].removeprefix(url),
+        "model-portraits": f"/model/{portraits}",
         "gallery": "/gallery",
         "clusters": f"/gallery/{public['id']}",
         "cluster": f"/gallery/{public['id']}?cluster=1",
@@ -73,7 +78,7 @@ def visits(url):
         "batch": f"/statement/{public['id']}",
         "batch-private": f"/statement/{private['id']}",
         "batch-withdrawn": f"/statement/{withdrawn['id']}",
-        "model": f"/model/{stage('training')[0]['id']}",
+        "model": f"/model/{public['batch']['model']}",
         "stage": f"/statement/{stage('training')[0]['id']}",
         "account": f"/account/{public['author']}",
         "image-attested": f"/image/{faces[0]['pixel_hash']}",
@@ -84,6 +89,7 @@ def visits(url):
     lost = {
         "search-nothing": "/search?q=nobody",
         "image-unknown": f"/image/{'ab' * 32}",
+        "other-network": f"/statement/{people['id']}?network={'ab' * 32}",
         "wrong-address": "/nowhere",
     }
     audited = {

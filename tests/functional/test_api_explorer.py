@@ -61,9 +61,9 @@ async def test_index_follows_what_it_shows() -> None:
         assert "1 waiting for a block" in await served.page("/")
 
 
-async def test_index_shows_the_newest_public_faces_that_stand(tmp_path: Path) -> None:
+async def test_index_shows_data_sets_without_private_or_withdrawn_images(tmp_path: Path) -> None:
     async with serve(objects=tmp_path) as served:
-        assert "Newest images" not in await served.page("/")
+        assert "No data set is published" in await served.page("/")
         told = await register(served.node, 20)
         private, header = picture_batch([make_picture(80)], public=False)
         await served.node.put(SUBMITTER, private, header)
@@ -71,7 +71,7 @@ async def test_index_shows_the_newest_public_faces_that_stand(tmp_path: Path) ->
         await served.node.seal(3)
         write_objects(tmp_path, told.pictures)
         page = await served.page("/")
-        assert page.count('<img class="face') == 18
+        assert page.count('<img class="face') == 4
         assert f'href="./image/{told.pictures[0].pixel_hash.hex()}"' in page
         for gone in (make_picture(80), told.pictures[1]):
             assert gone.pixel_hash.hex() not in page
@@ -86,9 +86,8 @@ async def test_block_page_shows_held_faces_and_says_which_are_not(tmp_path: Path
         assert page.count("image not shown by this node") == 2
         for item in told.pictures:
             assert f'href="../image/{item.pixel_hash.hex()}"' in page
-        assert page.count('<img class="face') == (
-            await served.page(f"/statement/{told.batch.id.hex()}")
-        ).count('<img class="face')
+        preview, grid = (await served.page(f"/statement/{told.batch.id.hex()}")).split('id="images"')
+        assert preview.count('<img class="face') == grid.count('<img class="face') == 3
 
 
 async def test_block_page_goes_through_many_faces_in_pages() -> None:

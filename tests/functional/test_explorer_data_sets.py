@@ -42,7 +42,7 @@ async def test_each_part_shows_the_whole_data_set() -> None:
     async with serve() as served:
         parts = await register_portraits(served.node, PARTS, FOUR)
         group = parts[0].header.batch.group.hex()
-        node = ["--api", served.server.url, "--trust-network", served.node.chain.network_id.hex()]
+        link = f"{served.server.url}/statement/{group}?network={served.node.chain.network_id.hex()}"
         rows = [requested_columns(SEED, index, FOUR) for index in INDICES]
         for path in (f"/statement/{parts[1].id.hex()}", f"/search?q={group}"):
             page = await served.page(path)
@@ -55,10 +55,8 @@ async def test_each_part_shows_the_whole_data_set() -> None:
             )
             people = [shown(row) for row in page.split('<div class="person">')[1:]]
             assert (len(people), people[0], people[7]) == (12, [400, 401, 403], [428, 429, 430, 431])
-            assert commands(page) == [
-                ["facechain", "fetch", group, "--out", "dataset", *node],
-                ["facechain", "audit", "dataset", "--regenerate", *node],
-            ]
+            assert commands(page) == [["facechain", "fetch", link]]
+            assert "--regenerate" in page
             assert page.count(served.node.chain.tree.tip.hash.hex()[:8]) <= 1
 
 
@@ -84,7 +82,7 @@ async def test_private_batch_and_unknown_rules_give_no_labels_and_no_proof(how: 
     async with serve() as served:
         path = f"/statement/{(await register_portraits(served.node, PARTS, FOUR, **how))[0].id.hex()}"
         page = await served.page(path)
-        assert not re.search("female|Person|People|Make-up", page)
+        assert not re.search("female|Person|People|Make-up|--regenerate", page)
         assert await served.page(f"{path}?sex=male&person=100") == page
         assert [words[1] for words in commands(page)] == (["fetch"] if how.get("public", True) else [])
         assert commands(await served.page(f"/image/{record_of(400).pixel_hash.hex()}")) == []

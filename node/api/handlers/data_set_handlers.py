@@ -18,11 +18,15 @@ from .server_config_and_context import context_of
 PREFIX: Final = f"^[0-9a-fA-F]{{{PREFIX_DIGITS_MIN},64}}$"
 
 
+def public_address(request: web.Request) -> str:
+    """Return the node's setting `public_url`, or else the address that the request names."""
+    return context_of(request).config.public_url or f"{request.scheme}://{request.host}"
+
+
 def link_to(request: web.Request, batch: bytes) -> BatchLink:
-    """Return the link to a batch, with the node's public address, or else the one that the request names."""
-    context = context_of(request)
-    node = context.config.public_url or f"{request.scheme}://{request.host}"
-    return BatchLink(node=node, batch=batch, network=context.node.chain.network_id)
+    """Return the link to a batch at this node."""
+    network = context_of(request).node.chain.network_id
+    return BatchLink(node=public_address(request), batch=batch, network=network)
 
 
 def search_words(request: web.Request) -> str:

@@ -12,6 +12,7 @@ from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.model_terms import DECLARED_ORIGIN, image_terms, model_terms
 from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.enums_and_permissions import Kind, StageType
+from ....consensus.payloads import Stage
 from ....consensus.statement import BatchHeader
 from ....media.dataset.built_in_models import facts_of
 from ...image_store.s3_bucket import StorageUnavailable
@@ -129,15 +130,19 @@ class DataSetReader:
 
     def terms(self, header: BatchHeader) -> str | None:
         """Return the terms of use of a batch's images, or None if its registration leaves them open."""
-        weights, model, generation = self._origin(header)
-        return image_terms(model_terms(weights.hex(), model), generation)
+        model = self._model(header)
+        of_model = None if model is None else model_terms(model.artifact.hex(), dict(model.details))
+        return image_terms(of_model, self.generation_details(header))
 
-    def _origin(self, header: BatchHeader) -> tuple[bytes, dict[str, str], dict[str, str]]:
-        """Return the hash of a batch's model, and the details of its training and generation stages."""
-        stages = {fact.id: fact.stage for fact in self._revocations.sources_of(header)}
-        details = (dict(item.details) for item in stages.values() if item.stage_type == StageType.GENERATION)
-        model, generation = stages.get(header.model), next(details, {})
-        return (b"", {}, generation) if model is None else (model.artifact, dict(model.details), generation)
+    def generation_details(self, header: BatchHeader) -> dict[str, str]:
+        """Return the details of the stage that generated a batch. They are empty if there is none."""
+        stages = (fact.stage for fact in self._revocations.sources_of(header))
+        return next((dict(stage.details) for stage in stages if stage.stage_type == StageType.GENERATION), {})
+
+    def _model(self, header: BatchHeader) -> Stage | None:
+        return next(
+            (fact.stage for fact in self._revocations.sources_of(header) if fact.id == header.model), None
+        )
 
     def download_bytes(self, parts: Sequence[PublishedPart]) -> int | None:
         """Estimate the size of all image files, which the chain does not record. None if nothing indicates it."""
@@ -151,8 +156,10 @@ class DataSetReader:
         """Return the mean size of the sampled files that are stored, or else the usual one of a built-in generator."""
         if self._objects is not None and (sizes := _stored_sizes(self._objects, part.sample)):
             return fmean(sizes)
-        weights, _, generation = self._origin(part.header)
-        facts = facts_of(weights) if generation and DECLARED_ORIGIN not in generation.items() else None
+        model, generation = self._model(part.header), self.generation_details(part.header)
+        if model is None or not generation or DECLARED_ORIGIN in generation.items():
+            return None
+        facts = facts_of(model.artifact)
         return None if facts is None else facts.file_bytes
 
 

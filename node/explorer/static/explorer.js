@@ -56,14 +56,14 @@ const root = document.documentElement.dataset.root;
 }
 
 // Behind a proxy, only the browser knows the address that a command must name.
-for (const place of document.querySelectorAll("[data-node-url]")) {
+for (const place of document.querySelectorAll("[data-node-url], [data-link-node]")) {
   const { origin, pathname } = new URL(root, location.href);
-  const url = origin + pathname.replace(/\/$/, "");
-  place.textContent = /^[\w:/.-]+$/.test(url) ? url : `'${url.replaceAll("'", "%27")}'`;
+  const url = (origin + pathname.replace(/\/$/, "")).replaceAll("'", "%27");
+  place.textContent = place.matches("[data-link-node]") || /^[\w:/.-]+$/.test(url) ? url : `'${url}'`;
 }
 
-// Commands and long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.
-for (const code of document.querySelectorAll(".full, .command code")) {
+// Commands, links and long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.
+for (const code of document.querySelectorAll(".full, .command code, .share code")) {
   if (code.matches(".full") && !/^[0-9a-f]{64,}$/.test(code.textContent)) continue;
   const button = Object.assign(document.createElement("button"), { type: "button", className: "copy", textContent: "Copy" });
   button.setAttribute("aria-label", `Copy ${code.textContent.slice(0, code.matches(".full") ? 8 : 15)}…`);

@@ -1,0 +1,114 @@
+"""Serves the page of a statement. A batch's link leads here, with the id of its only part or that of its group."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from aiohttp import web
+
+from ...consensus.audit.combine_registrations import Result, result_of
+from ...consensus.audit.revocation import Reason
+from ...consensus.enums_and_permissions import Kind
+from ...consensus.payloads import Stage
+from ...consensus.statement import BatchHeader
+from ...media.dataset.title import title_in
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.error_responses import not_found
+from ..api.base.limits import FACES_PER_PAGE
+from ..api.base.parameters import path_hash, query_uint
+from ..api.handlers.server_config_and_context import ApiContext, context_of
+from ..api.views.batch_parts import group_parts
+from ..api.views.revocation_status import reasons_view
+from ..api.views.statements import MempoolStatus, statement_view
+from ..proofs.revocation_status import RevocationReader
+from .batch_labels import LabelCache
+from .image_grid import face_page
+from .page_helpers import link_view, show_page
+from .revocation_status import ImageStatuses
+
+PAGE_MAX: Final = 10_000_000
+LABELS: Final[web.AppKey[LabelCache]] = web.AppKey("labels", LabelCache)
+
+
+async def statement(request: web.Request) -> web.Response:
+    """Show one statement. A mined batch is shown as a data set."""
+    context, labels, query = context_of(request), request.app[LABELS], request.query
+    number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
+    _check_network(request)
+    statement_id = await _statement_for(context, path_hash(request, "id"))
+
+    def compute(snapshot: ChainSnapshot, pooled: MempoolStatus) -> dict[str, Any]:
+        from .data_set import data_set_view
+
+        data = data_set_view(snapshot, statement_id, context.objects, labels, query=query, number=number)
+        statements = () if data or pooled.statement is None else (pooled.statement,)
+        place = snapshot.chain.place_of(statement_id)
+        waiting = None if pooled.statement is None else pooled.statement.header
+        header = waiting if place is None else snapshot.chain.header_at(place)[1]
+        reasons = _reasons(snapshot, statement_id, header.batch if place and header else None)
+        return {
+            "statement": statement_view(snapshot, statement_id, pooled),
+            "header": header,
+            "data": data,
+            "faces": face_page(
+                statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
+            ),
+            "against": result_of(reasons).value,
+            "reasons": reasons_view(reasons),
+        }
+
+    values = await context.statement_view(statement_id, compute)
+    header, data = values["header"], values["data"]
+    if header is None or header.batch is None:
+        return await show_page(request, "statement.html", **values)
+    if data:
+        return await show_page(request, "batch.html", link=link_view(request, data["id"]), **values)
+    title = await _title(context, header.batch)
+    return await show_page(request, "batch_unavailable.html", batch_title=title, **values)
+
+
+def _reasons(snapshot: ChainSnapshot, statement_id: bytes, mined: BatchHeader | None) -> tuple[Reason, ...]:
+    """Return what speaks against a statement. For a batch, the slow search runs only if it can find something."""
+    reader = RevocationReader(snapshot.chain, snapshot.state)
+    if mined is None:
+        return reader.of_statement(statement_id)
+    entries = filter(None, map(snapshot.state.stage, snapshot.catalogue.measurements(snapshot, mined.model)))
+    was_withdrawn = any(entry.retracted_height or entry.heights.reinstated for entry in entries)
+    return reader.of_batch(statement_id, mined, measurements=was_withdrawn)
+
+
+def _check_network(request: web.Request) -> None:
+    """Raise `ApiProblem` 404 if the link names another network than this node's."""
+    own = context_of(request).node.chain.network_id.hex()
+    for named in request.query.getall("network", ()):
+        if named.lower() != own:
+            message = f"this link is for another network: it does not name this node's, which is {own}"
+            raise not_found("other-network", message, expected=own, got=named[:80])
+
+
+async def _statement_for(context: ApiContext, named: bytes) -> bytes:
+    """Return the id of the part that stands for the group `named`. Any other id is returned as it is."""
+    pool = context.node.pool
+    if pool.get_by_id(named) is not None or pool.dropped(named) is not None:
+        return named
+    # The mempool is read first, so that a part which is mined in between is not missed.
+    waiting = [item.id for item in pool if item.header.batch and item.header.batch.group == named]
+
+    def choose(snapshot: ChainSnapshot) -> bytes:
+        if snapshot.chain.place_of(named) is not None:
+            return named
+        if parts := group_parts(snapshot, named):
+            statuses = ImageStatuses(snapshot)
+            return next((part for part in parts if statuses.of_batch(part) is not Result.WITHDRAWN), parts[0])
+        mined = [member.id for member in snapshot.catalogue.members(snapshot.chain, named)]
+        return (waiting or mined or [named])[0]
+
+    return await context.reader.view(choose)
+
+
+async def _title(context: ApiContext, header: BatchHeader) -> str | None:
+    """Return the title of a batch whose stage may still be in the mempool."""
+    waiting = context.node.pool.get_by_id(header.clustering)
+    if waiting is not None and waiting.kind is Kind.STAGE:
+        return title_in(Stage.decode(waiting.payload).details)
+    return await context.reader.view(lambda snapshot: snapshot.catalogue.title(snapshot, header))
