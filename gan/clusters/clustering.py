@@ -20,7 +20,7 @@ from ..model.latents import derive_seed
 from .face_attributes import FACTORS, FaceFeatures
 from .feature_space import Floats, allocate, fit_components, principal_components, project
 from .image_features import PIXEL_SPACE, FaceFraming, FeatureOptions, Features, Rows, open_features
-from .kmeans import KMeansBackend, choose_clusters, find_centroids, nearest_centroids
+from .kmeans import KMeansBackend, choose_clusters, find_centroids, load_scikit_learn, nearest_centroids
 
 DEFAULT_CLUSTERS = 125
 MAX_CLUSTERS = 65_534
@@ -173,6 +173,7 @@ def cluster_features(
     from threadpoolctl import threadpool_limits
 
     random_state = derive_seed(seed, "facechain/clustering")
+    load_scikit_learn()
     with threadpool_limits(limits=1):  # sums split by thread would differ in the last bits
         if framing is None:
             mean, basis, explained = principal_components(rows, options.components)

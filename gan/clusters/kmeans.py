@@ -7,6 +7,8 @@ bits of a sum depend on how it is split between threads.
 
 from __future__ import annotations
 
+import importlib
+import sys
 from enum import StrEnum
 
 import numpy as np
@@ -39,6 +41,17 @@ class KMeansBackend(StrEnum):
 
     SKLEARN = "sklearn"
     FAISS = "faiss"
+
+
+def load_scikit_learn() -> None:
+    """Import scikit-learn. Call this before limiting threads, because a limit misses libraries that are loaded later."""
+    # SciPy's import fails on the None with which Python lets a user block PyTorch.
+    is_blocked = sys.modules.get("torch", True) is None and "sklearn.cluster" not in sys.modules
+    blocked = {"torch": sys.modules.pop("torch")} if is_blocked else {}
+    try:
+        importlib.import_module("sklearn.cluster")
+    finally:
+        sys.modules.update(blocked)
 
 
 def find_centroids(points: Floats, clusters: int, *, backend: KMeansBackend, random_state: int) -> Floats:
