@@ -48,19 +48,23 @@ class GeneratorChoice:
 
         return PortraitOptions.parse(self.restrictions, per_person=self.per_person, variety=self.variety)
 
-    def open(self) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
-        """Load the generator and its records, and say if it is non-commercial or unfinished."""
+    def open(self, begun_with: str | None = None) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
+        """Load the generator and its records, and say if it is non-commercial or unfinished.
+
+        `begun_with` is the SHA-256 in hex of a stopped run's generator, which goes before the default.
+        """
         from ...consensus.audit.model_terms import CELEBA_GENERATORS
         from ...gan.faces.generation import portrait_options_for
-        from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+        from ...gan.faces.load_generator import open_any_generator
         from ...gan.faces.onnx_generator import OnnxGenerator
 
         source, portraits = self.source, self.portraits()
         try:
-            loaded, stages = open_any_generator(source or DEFAULT_GENERATOR)
+            loaded, stages = open_any_generator(source) if source else self._open_unnamed(begun_with)
         except ModuleNotFoundError as error:
-            if error.name == "torch":
-                say("this generator needs PyTorch; --generator portraits does not")
+            if _is_for_pytorch(error):
+                which = "this generator" if source else "the stopped run began with celeba-32, which"
+                say(f"{which} needs PyTorch; --generator portraits does not")
             raise
         portrait_options_for(loaded, portraits)
         if loaded.digest.hex() in CELEBA_GENERATORS:
@@ -68,6 +72,27 @@ class GeneratorChoice:
         elif not isinstance(loaded, OnnxGenerator):
             warn_if_unfinished(loaded, None if source is None else Path(source))
         return loaded, stages
+
+    def _open_unnamed(self, begun_with: str | None) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
+        """Load the default generator, or `portraits` where the default would fail."""
+        from ...consensus.audit.model_terms import CELEBA_GENERATORS
+        from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+        from ...gan.faces.portrait_options import PortraitOptions
+        from ...media.portraits.recipe import PORTRAITS_SHA256
+
+        if begun_with == PORTRAITS_SHA256.hex():
+            reason = "the stopped run began with it"
+        elif self.portraits() != PortraitOptions():
+            reason = "--with, --per-person and --variety apply only to portraits"
+        else:
+            try:
+                return open_any_generator(DEFAULT_GENERATOR)
+            except ModuleNotFoundError as error:
+                if not _is_for_pytorch(error) or begun_with in CELEBA_GENERATORS:
+                    raise
+            reason = f"the default, {DEFAULT_GENERATOR}, needs PyTorch"
+        say(f"using --generator portraits, because {reason}")
+        return open_any_generator("portraits")
 
     def micro_batch_for(self, width: int, height: int, *, quiet: bool = False) -> int:
         """Return the micro-batch for images of this size. If the user gave none, it is lowered for large ones."""
@@ -79,6 +104,10 @@ class GeneratorChoice:
         if not quiet:
             say(f"using --micro-batch {lowered}, because images of {width}x{height} pixels need much memory")
         return lowered
+
+
+def _is_for_pytorch(error: ModuleNotFoundError) -> bool:
+    return (error.name or "").partition(".")[0] == "torch"
 
 
 def is_given(parameter: str) -> bool:
@@ -110,7 +139,7 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
         bundle_options("choice", GeneratorChoice)(command),
-        *generator_name_options("celeba-32"),
+        *generator_name_options("celeba-32; portraits without PyTorch, or with its options"),
         click.option(
             "--per-person",
             type=click.IntRange(1),

@@ -50,7 +50,7 @@ micro_batch_option = click.option(
     type=click.IntRange(1),
     default=64,
     help="Images per call of the generator. It affects rounding, so it is recorded on the chain. The default is "
-    "lowered for images of more than 128 pixels a side.",
+    "lowered for images of more than 128 pixels a side, and by `produce` for a few portraits.",
 )
 training_holdout_option = click.option(
     "--holdout-share",

@@ -56,6 +56,7 @@ def submit_batch_folder(
     with_objects: bool = True,
     skip_damaged: bool = False,
     model: Model | None = None,
+    title: str | None = None,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
@@ -98,6 +99,7 @@ def submit_batch_folder(
                 unpublished=unpublished,
                 upload=with_objects,
                 model=model,
+                title=title,
             ),
         )
         return reporter.finish(receipt)

@@ -2,38 +2,69 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import shlex
+from typing import TYPE_CHECKING, Final
 
 from ..common.output import columns, facts
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
+_PUBLISHED_AS: Final = {
+    "published": "public: anyone may get the images",
+    "unpublished": "unpublished: the hashes are public, and no node serves the images",
+    "private": "private: only exact hashes are public",
+    "encrypted": "encrypted: only the viewers that you choose can open the images",
+}
 
-def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
-    """Return the receipt for a submitted batch of images as lines of text.
 
-    A batch that fits in one statement is shown with that statement's id, which other commands accept. A
-    larger batch is split into several statements, and is shown with the id of that group of statements.
+def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
+    """Return the receipt of a batch as lines of text, which end with its link and the command to fetch it.
+
+    With `verbose`, or if a statement is missing, a table of all statements comes first.
     """
-    ids = [item.id for item in receipt.parts if item.id is not None]
-    rows: list[tuple[str, object]] = [
-        ("batch", ids[0].hex()) if len(ids) == len(receipt.parts) == 1 else ("group", receipt.group.hex()),
-        ("images", receipt.images),
-        ("receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level),
-        ("confirmations", receipt.confirmations),
-    ]
-    failed = receipt.objects.get("failed")
-    skipped = f"{failed} not uploaded" if failed else receipt.objects.get("skipped")
-    rows.append(("images held by the node", f"{receipt.objects['sent']}{f' ({skipped})' if skipped else ''}"))
-    if "references" in receipt.objects:
-        rows.append(("references held by the node", receipt.objects["references"]))
-    if "labels" in receipt.objects:
-        rows.append(("labels held by the node", "yes" if receipt.objects["labels"] == "held" else "no"))
-    if receipt.missing:
-        rows.append(("missing", ", ".join(receipt.missing)))
+    lines = [*facts(_facts(receipt)), *_how_to_fetch(receipt)]
+    if not (verbose or receipt.missing):
+        return lines
     table = [
         (item.label, item.level, "" if item.height is None else str(item.height), (item.id or b"").hex())
         for item in (*receipt.stages, *receipt.parts)
     ]
-    return [*facts(rows), "", *columns(("STATEMENT", "RECEIPT", "BLOCK", "ID"), table)]
+    return [*columns(("STATEMENT", "RECEIPT", "BLOCK", "ID"), table), "", *lines]
+
+
+def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
+    objects = receipt.objects
+    if receipt.title is not None:
+        key = f"key {receipt.author.hex()[:12]}…"
+        yield "title", receipt.title
+        yield "author", key if receipt.author_name is None else f"{receipt.author_name} ({key})"
+    if receipt.batch is not None:
+        yield "batch", receipt.batch.hex()
+    yield "images", receipt.images
+    if receipt.publication is not None:
+        yield "published as", _PUBLISHED_AS[receipt.publication]
+    yield "receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level
+    yield "confirmations", receipt.confirmations
+    skipped = f"{objects['failed']} not uploaded" if objects.get("failed") else objects.get("skipped")
+    yield "images held by the node", f"{objects['sent']}{f' ({skipped})' if skipped else ''}"
+    if "references" in objects:
+        yield "references held by the node", objects["references"]
+    if "labels" in objects:
+        yield "labels held by the node", "yes" if objects["labels"] == "held" else "no"
+    if receipt.missing:
+        yield "missing", ", ".join(receipt.missing)
+    if receipt.link is not None:
+        yield "link", receipt.link
+
+
+def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
+    if receipt.link is None or receipt.publication != "published":
+        return []
+    needs = [] if receipt.confirmations else ["it is in a block"]
+    if not (receipt.objects["sent"] or receipt.can_regenerate):
+        needs.append("its files are uploaded")
+    once = f", once {' and '.join(needs)}" if needs else ""
+    return ["", f"To fetch it{once}:", f"  facechain fetch {shlex.quote(receipt.link)}"]

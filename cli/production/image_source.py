@@ -26,14 +26,17 @@ class SourceOptions:
     model: Model | None
     terms: str | None
 
-    def open(self, *, is_model_registered: bool) -> BatchSource:
-        """Open the generator or the folder. `is_model_registered` says that the model's stage is on the chain."""
+    def open(self, *, is_model_registered: bool, begun_with: str | None = None) -> BatchSource:
+        """Open the generator or the folder. `is_model_registered` says that the model's stage is on the chain.
+
+        `begun_with` is the hash of a stopped run's generator.
+        """
         from ...gan.batch.source import BatchSource
 
         if self.terms is not None and is_model_registered:
             raise UsageError("--terms cannot be added to the stage that --model-statement names")
         if self.images is None:
-            return BatchSource.of_generator(*self.choice.open(), model=self.model, terms=self.terms)
+            return BatchSource.of_generator(*self.choice.open(begun_with), model=self.model, terms=self.terms)
         folder = self._open_folder(self.images, is_model_registered=is_model_registered)
         return BatchSource.of_folder(folder, model=self.model, terms=self.terms)
 

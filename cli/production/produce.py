@@ -31,6 +31,7 @@ from ..common.progress import bars
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.stop_signals import until_stopped
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
+from ..common.submit_options import title_option, verbose_receipt_option
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError
 from ..help_pages import USUAL
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from ...gan.batch.build_release_filter import ReferenceFaces
+    from ...gan.batch.description import BatchDescription
     from ...gan.batch.produce import ProducedBatch
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.provenance import ProduceOptions
@@ -51,6 +53,7 @@ if TYPE_CHECKING:
     from ...media.marks.marker import Marker
     from ...media.watermark.interface import Watermarks
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.planning import DraftOptions
     from ...node.settings.data_dir import DataDir
     from ..common.certificate_options import MarkSigner
     from ..common.watermark_options import WatermarkChoice
@@ -114,6 +117,16 @@ class _BatchOptions:
     encrypt: bool
     publish_labels: bool
     model_statement: str | None
+    title: str | None
+    no_objects: bool
+
+    def for_delivery(self) -> "DraftOptions":
+        return {
+            "private": self.private,
+            "encrypt": self.encrypt,
+            "upload": not self.no_objects,
+            "title": self.title,
+        }
 
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
         """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
@@ -136,6 +149,7 @@ class _BatchOptions:
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
             publish_labels=self.publish_labels,
+            title=self.title,
         )
 
 
@@ -157,7 +171,17 @@ class _ProducerOptions:
 @click.command(
     cls=WatermarkCommand,
     sections={
-        USUAL: ["--generator", "--count", "--out", "--key", "--wait", "--submit", "--seed", "--device"],
+        USUAL: [
+            "--title",
+            "--generator",
+            "--count",
+            "--out",
+            "--key",
+            "--wait",
+            "--submit",
+            "--seed",
+            "--device",
+        ],
         "Keep running": ["--every", "--batches", "--keep"],
         "Generator": [
             "--per-person",
@@ -203,11 +227,18 @@ class _ProducerOptions:
         ],
         "Privacy": ["--private", "--encrypt", "--publish-labels"],
         "Ray": ["--engine", "--workers", "--ray-address"],
-        "Node and storage": ["--api", "--timeout", "--passphrase-file", "--store"],
+        "Node and storage": [
+            "--api",
+            "--timeout",
+            "--passphrase-file",
+            "--store",
+            "--no-objects",
+            "--verbose",
+        ],
     },
     epilog=examples(
-        "facechain produce --generator portraits --count 1000 --out batch/ --key alice --wait 1",
-        "facechain produce --generator portraits --every 10m --out batches/ --key alice",
+        "facechain produce --generator portraits --title 'Test people' --out batch/ --key alice --wait 1",
+        "facechain produce --generator portraits --every 10m --no-objects --out batches/ --key alice",
         "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
 )
@@ -229,6 +260,7 @@ class _ProducerOptions:
     required=True,
     help="Batch folder to write. With --every or --batches, the folder for all of them.",
 )
+@title_option
 @schedule_options
 @generator_choice_options
 @path_option(
@@ -337,6 +369,12 @@ class _ProducerOptions:
     default=None,
     help="Id of the model's training stage, if it is already on the chain.",
 )
+@click.option(
+    "--no-objects",
+    is_flag=True,
+    help="Upload no files. Anyone can still fetch public portraits, which are regenerated. With --keep, other public "
+    "batches are refused.",
+)
 @click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
 @click.option(
     "--key",
@@ -350,6 +388,7 @@ class _ProducerOptions:
 @final_wait_options
 @data_dir_option
 @seed_option
+@verbose_receipt_option
 @json_option
 @bundle_options("asked", _BatchOptions)
 @bundle_options("reference", _FilterOptions)
@@ -367,6 +406,7 @@ def produce(
     target: SubmissionTarget,
     wait: int,
     as_json: bool,
+    verbose: bool = False,
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
@@ -377,7 +417,7 @@ def produce(
     waits while the node is down or a disk or quota is full.
     """
     asked, receipt = making.asked, None
-    _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
+    _check_options(asked, submit=submit, key=key, data_dir=target.data_dir)
     given = {
         "--seed": asked.seed is not None,
         "--first": asked.first > 0,
@@ -385,14 +425,12 @@ def produce(
     }
     schedule.check(submit=submit, of_one_batch=given)
     if schedule.repeats:
-        deliver = None
-        if submit and key:
-            deliver = open_delivery(target, key, wait=wait, private=asked.private, encrypt=asked.encrypt)
-        with until_stopped(), _open_producer(making, target.data_dir, key) as producer:
+        deliver = open_delivery(target, key, asked.for_delivery(), wait=wait) if submit and key else None
+        with until_stopped(), _open_producer(making, target.data_dir, key, out, schedule) as producer:
             _warn(producer)
-            run_rounds(producer, out, schedule, deliver, as_json=as_json)
+            run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
-    with _open_producer(making, target.data_dir, key) as producer, bars() as report:
+    with _open_producer(making, target.data_dir, key, out, schedule) as producer, bars() as report:
         warnings = _warn(producer)
         if submit and key and not out.exists():
             check_model(producer, target, ledger_key_info(target.data_dir, key).public)
@@ -401,19 +439,24 @@ def produce(
                 say(f"the seed of this private batch is kept in {seed_file}")
             if submit and key:
                 receipt = submit_batch_folder(
-                    out, key=key, target=target, wait=int(wait), encrypt=asked.encrypt
+                    out,
+                    key=key,
+                    target=target,
+                    wait=int(wait),
+                    encrypt=asked.encrypt,
+                    with_objects=not asked.no_objects,
+                    title=asked.title,
                 )
-    _report(producer, batch, receipt, warnings, as_json=as_json)
+    _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
     if receipt is not None and wait is Wait.FINAL:
         await_final(target, [receipt])
 
 
 @contextmanager
 def _open_producer(
-    making: _ProducerOptions, data_dir: "DataDir", key: str | None
+    making: _ProducerOptions, data_dir: "DataDir", key: str | None, out: Path, schedule: Schedule
 ) -> "Iterator[BatchProducer]":
     """Open the source, the release filter and all else that the options name."""
-    from ...gan.batch.description import BatchDescription
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.seed_store import SeedStore
@@ -422,18 +465,12 @@ def _open_producer(
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks, is_on_ray = making.watermark.open(), cluster.engine == "ray"
     store = ImageStore(making.store_url or str(data_dir.root / STORE_FOLDER))
-    source = making.origin.open(is_model_registered=asked.model_statement is not None)
-    additions = {"--mark": making.is_marked, "--watermark": watermarks, "--expression": making.expression}
-    description = BatchDescription.of(
-        source,
-        asked.options(source, choice),
-        reference=making.reference.for_source(source, asked.clustering.detector),
-        additions=tuple(name for name, value in additions.items() if value),
-        device=choice.device,
-        store_url=store.url,
+    source = making.origin.open(
+        is_model_registered=asked.model_statement is not None, begun_with=schedule.stopped_generator(out)
     )
-    if description.options.first != asked.first:
-        say(f"using --first {description.options.first}, where the next person begins")
+    description = _describe(making, source, out, store_url=store.url, has_watermarks=watermarks is not None)
+    if asked.no_objects:
+        schedule.check_without_upload(description)
     marking = (
         _marker(making.mark_signer, source, data_dir, key, watermarks) if making.is_marked else nullcontext()
     )
@@ -460,6 +497,29 @@ def _open_producer(
         with bars(quiet=description.reference is None) as report:
             producer = producer.with_filter(lambda done: report("decode", done, None), report)
         yield producer
+
+
+def _describe(
+    making: _ProducerOptions, source: "BatchSource", out: Path, *, store_url: str, has_watermarks: bool
+) -> "BatchDescription":
+    from ...gan.batch.description import BatchDescription
+    from ...gan.batch.unfinished_run import stopped_description
+
+    asked, choice = making.asked, making.origin.choice
+    additions = {"--mark": making.is_marked, "--watermark": has_watermarks, "--expression": making.expression}
+    description = BatchDescription.of(
+        source,
+        asked.options(source, choice),
+        reference=making.reference.for_source(source, asked.clustering.detector),
+        additions=tuple(name for name, value in additions.items() if value),
+        device=choice.device,
+        store_url=store_url,
+    )
+    if description.options.first != asked.first:
+        say(f"using --first {description.options.first}, where the next person begins")
+    if is_given("micro_batch"):
+        return description
+    return description.with_fitted_micro_batch(stopped_description(out))
 
 
 def _warn(producer: "BatchProducer") -> list[str]:
@@ -529,6 +589,7 @@ def _report(
     warnings: list[str],
     *,
     as_json: bool,
+    verbose: bool,
 ) -> None:
     has_watermarks = producer.watermarks is not None
     if has_watermarks and batch.without_watermark:
@@ -552,8 +613,11 @@ def _report(
     shown = result | {"withheld": batch.withheld or None}
     shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
     result["published_labels"] = batch.published_labels
+    seed = "the same seed"
+    if receipt is not None and producer.description.options.public and not verbose:
+        shown["seed"], seed = None, "the seed in batch.json"
     if batch.next_first is not None:
-        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"
+        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with {seed})"
     lines = facts(
         (labels.get(name, name.replace("_", " ")), text)
         for name, text in shown.items()
@@ -561,15 +625,15 @@ def _report(
     )
     if receipt is not None:
         result["receipt"] = receipt.to_json()
-        lines += ["", *receipt_lines(receipt)]
+        lines += ["", *receipt_lines(receipt, verbose=verbose)]
+    result["title"] = producer.description.options.title if receipt is None else receipt.title
+    result["link"] = None if receipt is None else receipt.link
     result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
     result |= {"blank": batch.blank, "names_file": batch.names_file, "without_face": batch.without_face}
     emit(result, as_json=as_json, lines=lines)
 
 
-def _check_options(
-    *, model_statement: str | None, submit: bool, key: str | None, data_dir: "DataDir"
-) -> None:
+def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir") -> None:
     """Reject a missing signing key or a malformed --model-statement, before time is spent on generating images."""
     from ...gan.provenance_records import is_statement_id
 
@@ -579,5 +643,10 @@ def _check_options(
         )
     if submit and key is not None:
         ledger_key_info(data_dir, key)
-    if model_statement is not None and not is_statement_id(model_statement):
+    if asked.no_objects and not submit:
+        say("warning: the folder does not record --no-objects, so give it again when you submit the batch")
+    elif asked.no_objects and (asked.publish_labels or asked.encrypt):
+        kept = "the encrypted files" if asked.encrypt else "the labels"
+        say(f"warning: --no-objects also keeps back {kept}, until you submit the folder without it")
+    if (model_statement := asked.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")

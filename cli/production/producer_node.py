@@ -19,11 +19,14 @@ from ..common.options import add_options, bundle_options
 from ..common.output import emit, say
 from ..common.submit_image_batch import SubmissionTarget, open_author
 from ..errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError, describe
+from ..output_formatting.submission import receipt_lines
 
 if TYPE_CHECKING:
+    from ...gan.batch.description import BatchDescription
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.rounds import Round
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from ...node.client.submitting.planning import DraftOptions
     from ...node.client.submitting.unattended import UnattendedSubmitter
 
 EVERY_DAYS_MAX: Final = 366
@@ -63,6 +66,24 @@ class Schedule:
                     advice="leave it out, or leave out --every and --batches",
                 )
 
+    def stopped_generator(self, out: Path) -> str | None:
+        """Return the hash of the generator of the stopped run that this command continues, if there is one."""
+        from ...gan.batch.rounds import RoundsFolder
+        from ...gan.batch.unfinished_run import stopped_generator
+
+        return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
+
+    def check_without_upload(self, description: BatchDescription) -> None:
+        """Refuse `--no-objects` if `--keep` would then delete the only copy of public batches."""
+        from ...gan.batch.only_copy import loss_of_planned
+
+        if self.keep is not None and (loss := loss_of_planned(description)):
+            raise UsageError(
+                f"with --no-objects, --keep would delete the only copy of public batches: {loss} cannot be "
+                "regenerated exactly",
+                advice="leave out --no-objects or --keep",
+            )
+
 
 def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options of a producer that keeps running, passed to the command as `schedule: Schedule`."""
@@ -84,7 +105,7 @@ def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
             "--keep",
             type=click.IntRange(0),
             metavar="N",
-            help="Keep only the newest N delivered batches, in --out and in --store. [default: all]",
+            help="Keep only the newest N delivered batches, in --out, in --store and, once the others are final, in the outbox. [default: all]",
         ),
     )
 
@@ -127,9 +148,7 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
     ask_node(target.api, target.data_dir, check)
 
 
-def open_delivery(
-    target: SubmissionTarget, key: str, *, wait: int, private: bool, encrypt: bool
-) -> RoundDelivery:
+def open_delivery(target: SubmissionTarget, key: str, options: DraftOptions, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.unattended import UnattendedSubmitter
@@ -139,13 +158,7 @@ def open_delivery(
     submitter = UnattendedSubmitter(
         outbox=Outbox.of(target.data_dir),
         key=open_author(target, key),
-        options={
-            "network": network,
-            "key_name": key,
-            "wait": int(wait),
-            "private": private,
-            "encrypt": encrypt,
-        },
+        options={**options, "network": network, "key_name": key, "wait": int(wait)},
         timeout_seconds=target.timeout,
         on_warning=lambda warning: _log(f"warning: {warning}"),
     )
@@ -159,9 +172,12 @@ def run_rounds(
     deliver: RoundDelivery | None,
     *,
     as_json: bool,
+    verbose: bool = False,
 ) -> None:
     """Make batches in `out` until the schedule ends, and print a line for each."""
     from ...gan.batch.rounds import ProducerNode, RoundsFolder
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.outbox_pruning import OutboxPruner, kept_back_batches
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(
@@ -175,16 +191,21 @@ def run_rounds(
         on_wait=lambda error: _log(f"waiting, and trying again: {describe(error)}"),
     )
     if deliver is not None:
+        target, outbox = deliver.target, deliver.submitter.outbox
+        pruner = OutboxPruner(outbox=outbox, is_own=node.folder.is_round)
         node = replace(
-            node, check_model=partial(check_model, producer, deliver.target, deliver.submitter.key.public)
+            node,
+            check_model=partial(check_model, producer, target, deliver.submitter.key.public),
+            kept_back=partial(kept_back_batches, outbox),
+            on_deleted=partial(ask_node, target.api, target.data_dir, pruner.prune),
         )
     for finished in node.run():
         with suppress(OSError):  # the log may be on a disk that is full
-            _print_round(finished, as_json=as_json)
+            _print_round(finished, as_json=as_json, verbose=verbose)
     _log(f"finished: {out} has reached --batches {schedule.batches}. Raise that number to make more")
 
 
-def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool) -> None:
+def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool, verbose: bool) -> None:
     receipt = finished.receipt
     if as_json:
         content = {
@@ -195,18 +216,20 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool) -> None:
             "device": finished.device,
             "seconds": round(finished.seconds, 3),
             "receipt": None if receipt is None else receipt.to_json(),
+            "link": None if receipt is None else receipt.link,
         }
         click.echo(json.dumps(content))
         return
     where = (
         "not submitted"
-        if receipt is None
-        else f"block {receipt.parts[-1].height}, batch {receipt.group.hex()}"
+        if receipt is None or receipt.batch is None
+        else f"block {receipt.parts[-1].height}, batch {receipt.batch.hex()}"
     )
     made = f"{finished.images} images in {finished.clusters} clusters, {finished.seconds:.1f} s"
     if finished.device is not None:
         made += f" on {finished.device}"
-    emit({}, as_json=False, lines=[f"{_now()} {finished.folder}: {made}, {where}"])
+    details = receipt_lines(receipt, verbose=True) if verbose and receipt is not None else []
+    emit({}, as_json=False, lines=[f"{_now()} {finished.folder}: {made}, {where}", *details])
 
 
 def _log(text: str) -> None:

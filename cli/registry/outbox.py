@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -9,7 +10,7 @@ import click
 from ...node.client.base.hash_parsing import parse_hash
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import columns, emit, facts, plain, say
-from ..errors import NotFoundError
+from ..errors import CheckFailedError, NotFoundError
 
 if TYPE_CHECKING:
     from ...node.client.marking.manage_queued_images import Backlog
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
 
 _DIGITS_SHOWN = 12
+_UNSENT = "unsent-"
+"""Marks an id that only the outbox knows, because no node has the whole batch."""
 
 
 @click.group()
@@ -28,15 +31,16 @@ def outbox() -> None:
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the batches and their last known status, oldest first, and then the images that marking clients queued."""
+    """List the batches and their last known status, oldest first, and then the images that marking clients queued.
+
+    `fetch`, `audit` and `retract` accept the ID of a batch that is in a block.
+    """
     from ...node.client.marking.manage_queued_images import backlogs
     from ...node.client.submitting.outbox import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]
     content += [row for backlog in backlogs(data_dir.root) for row in _marking_rows(backlog)]
-    rows = [
-        (item["id"][:_DIGITS_SHOWN], f"{item['images']:,}", item["state"], item["source"]) for item in content
-    ]
+    rows = [(_shown_id(item), f"{item['images']:,}", item["state"], item["source"]) for item in content]
     lines = columns(("ID", "IMAGES", "STATE", "FROM"), rows) if rows else ["the outbox is empty"]
     emit(content, as_json=as_json, lines=lines)
 
@@ -55,6 +59,8 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
             f"batch {batch} has no receipt yet", advice="to send it, run `facechain submit --resume`"
         )
     shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
+    if content.get("link"):
+        shown["link"] = content["link"]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 
 
@@ -78,15 +84,24 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
         say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
         return
     group = _find(data_dir, batch)
-    state = _summary(group)["state"]
+    summary = _summary(group)
     group.drop()
-    say(f"dropped {group.path.name}, which was {state}")
+    say(f"dropped {_shown_id(summary)}, which was {summary['state']}")
+
+
+def _shown_id(row: dict[str, Any]) -> str:
+    if row["batch"] is not None:
+        return str(row["batch"][:_DIGITS_SHOWN])
+    return "-" if row.get("marking") else f"{_UNSENT}{row['id'][:_DIGITS_SHOWN]}"
 
 
 def _summary(group: OutboxBatch) -> dict[str, Any]:
     draft, known = group.draft(), group.receipt()
     return {
         "id": group.path.name,
+        "batch": group.batch_id(),
+        "title": draft.title,
+        "link": None if known is None else known.get("link"),
         "images": len(group.records()),
         "state": "not sent" if known is None else str(known["level"]),
         "path": draft.path,
@@ -105,6 +120,7 @@ def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
     key = backlog.key.hex()
     row = {
         "id": key,
+        **dict.fromkeys(("batch", "title", "link")),
         "path": "",
         "source": f"marking client of key {key[:_DIGITS_SHOWN]}",
         "key": key,
@@ -118,19 +134,31 @@ def _marking_rows(backlog: Backlog) -> list[dict[str, Any]]:
     ]
 
 
+def _names(group: OutboxBatch) -> tuple[str, ...]:
+    """Return a batch's name in the outbox, and its id on the chain if it has one."""
+    with suppress(CheckFailedError, KeyError):
+        return tuple(filter(None, (group.path.name, group.batch_id())))
+    return (group.path.name,)
+
+
 def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
     from ...node.client.marking.queue import keys_with_backlog
     from ...node.client.submitting.outbox import Outbox
 
-    matches = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
+    groups, start = Outbox.of(data_dir).groups(), batch.lower().removeprefix(_UNSENT)
+    matches = [group for group in groups if any(name.startswith(start) for name in _names(group))]
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
             f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",
             advice="to send them, run `facechain submit --resume`",
         )
     if len(matches) != 1:
+        is_shared = len({_names(group)[-1] for group in matches}) == 1
+        names = ", ".join(group.path.name for group in matches)
         raise NotFoundError(
             f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",
-            advice="to see their IDs, run `facechain outbox list`",
+            advice=f"give one of their names in the outbox: {names}"
+            if is_shared
+            else "to see their IDs, run `facechain outbox list`",
         )
     return matches[0]

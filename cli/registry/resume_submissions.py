@@ -23,7 +23,9 @@ if TYPE_CHECKING:
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
 
-def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool) -> None:
+def resume_all(
+    target: SubmissionTarget, *, wait: int, key: str | None, as_json: bool, verbose: bool = False
+) -> None:
     """Send all registrations that are still waiting in the data directory to the node.
 
     These are batches whose submission was interrupted, and images that a program marked as AI-generated and
@@ -64,7 +66,7 @@ def resume_all(target: SubmissionTarget, *, wait: int, key: str | None, as_json:
         "marked": marked,
         "failures": len(failures),
     }
-    lines = [line for receipt in receipts for line in receipt_lines(receipt)]
+    lines = [line for receipt in receipts for line in ("", *receipt_lines(receipt, verbose=verbose))][1:]
     lines += [
         f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
     ]

@@ -5,17 +5,20 @@ It can withdraw a batch, one of its images, or a provenance stage (a recorded st
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from ...node.client.base.hash_parsing import parse_hash, parse_short_id
 from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import LongNameOption, examples
-from ..common.submit_statement import Signing, read_target, statement_options
+from ..common.output import emit, say
+from ..common.progress import bars
+from ..common.submit_statement import Signing, read_target, receipt_json, receipt_lines, statement_options
 
 if TYPE_CHECKING:
-    from ...consensus.payloads import Retract
-    from ...node.client.base.low_level_client import NodeApi
+    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
 
 
 @click.command(
@@ -37,24 +40,41 @@ if TYPE_CHECKING:
 def retract(*, target: str, record: int | None, reason: str, signing: Signing) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
-    TARGET is an image file, its hash, or the id of a batch or stage. A stage is a recorded step in making
-    images, such as training. Only the target's author or an administrator can withdraw it. The registration
+    TARGET is an image file, its hash, or the id of a batch or stage. Of a batch's id, the first 12 digits
+    are enough. A stage is a recorded step in making images, such as training.
+
+    Only the target's author or an administrator can withdraw it. The registration
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
     delete a file and keep its registration valid, use `facechain erase`.
     """
-    from ...consensus.enums_and_permissions import Kind
-    from ...node.client.submitting.lost_batches import note_withdrawal
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.retraction import draft_retraction, find_retracted
+    from ...node.client.submitting.retraction import plan_retractions, send_retractions
 
-    wanted, public = read_target(target), ledger_key_info(signing.data_dir, signing.key).public
-
-    async def draft(client: NodeApi) -> Retract:
-        named, number = await find_retracted(client, wanted, key=public, record=record)
-        return await draft_retraction(
-            client, Outbox.of(signing.data_dir), named, record=number, reason=reason
+    wanted, public = _read_target(target, signing), ledger_key_info(signing.data_dir, signing.key).public
+    outbox, wait = Outbox.of(signing.data_dir), signing.wait
+    payloads = signing.ask(
+        lambda client: plan_retractions(client, outbox, wanted, key=public, record=record, reason=reason)
+    )
+    author = signing.author()
+    with bars() as progress:
+        if wait:
+            progress("wait", 0, wait)
+        sent = signing.ask(
+            lambda client: send_retractions(
+                client, outbox, author, payloads, wait=wait, timeout_seconds=signing.timeout
+            )
         )
+    content = receipt_json(sent[-1]) | {"statements": [receipt_json(status) for status in sent]}
+    lines = [line for status in sent for line in receipt_lines("withdrawal", status)]
+    emit(content, as_json=signing.as_json, lines=lines)
 
-    payload, key = signing.ask(draft), signing.open_key()
-    note_withdrawal(Outbox.of(signing.data_dir), payload.target)
-    signing.submit("withdrawal", Kind.RETRACT, payload, author=key)
+
+def _read_target(text: str, signing: Signing) -> WithdrawalTarget:
+    """Read TARGET. The node completes the start of a batch's id."""
+    from ...node.client.base.links import read_batch_id
+
+    if parse_hash(text) is not None or parse_short_id(text) is None or Path(text).exists():
+        return read_target(text)
+    batch = signing.ask(lambda client: read_batch_id(client, text)).hex()
+    say(f"{text} is batch {batch}")
+    return read_target(batch)

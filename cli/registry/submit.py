@@ -22,6 +22,7 @@ from ..common.options import (
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
 from ..common.submit_image_batch import SubmissionTarget, read_folder, submit_batch_folder, target_options
+from ..common.submit_options import title_option, verbose_receipt_option
 from ..errors import UsageError
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.submission import receipt_lines
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.generator_model import Model
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.planning import BatchPlan
+    from ...node.client.submitting.planning import BatchPlan, DraftOptions
 
 __all__ = (
     "Progress",
@@ -48,18 +49,19 @@ __all__ = (
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--batch", "--key", "--wait", "--resume", "--dry-run", "--skip-damaged"],
+        USUAL: ["--batch", "--title", "--key", "--wait", "--resume", "--dry-run", "--skip-damaged"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
-        "Node": ["--api", "--timeout", "--passphrase-file"],
+        "Node": ["--api", "--timeout", "--passphrase-file", "--verbose"],
     },
     epilog=examples(
-        "facechain submit --batch faces/ --key alice --wait 1",
+        "facechain submit --batch faces/ --title 'Test people' --key alice --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --resume",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
+@title_option
 @click.option(
     "--resume",
     is_flag=True,
@@ -107,6 +109,7 @@ __all__ = (
 @final_wait_options
 @passphrase_file_option
 @data_dir_option
+@verbose_receipt_option
 @json_option
 @target_options
 def submit(
@@ -124,6 +127,8 @@ def submit(
     target: SubmissionTarget,
     wait: int,
     as_json: bool,
+    title: str | None = None,
+    verbose: bool = False,
 ) -> None:
     """Register a batch of images on the chain.
 
@@ -136,21 +141,14 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
-    _check_mode(batch, resume=resume, dry_run=dry_run, model=model)
+    _check_mode(batch, resume=resume, dry_run=dry_run, model=model, title=title)
     if batch is None:
-        resume_all(target, wait=wait, key=key, as_json=as_json)
+        resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
         return
     if dry_run:
-        from ...node.client.submitting.planning import draft_batch, plan_batch
-
-        with bars() as progress:
-            folder = read_folder(batch, progress, skip_damaged=skip_damaged)
-        folder, draft = draft_batch(
-            folder, private=private or encrypt, unpublished=unpublished, upload=not no_objects, model=model
-        )
-        for warning in folder.warnings:
-            say(f"warning: {warning}")
-        _emit_plan(plan_batch(folder, draft, _genesis(target)), as_json=as_json)
+        options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
+        options |= {"upload": not no_objects, "model": model, "title": title}
+        _emit_plan(_plan(batch, target, options, skip_damaged=skip_damaged), as_json=as_json)
         return
     submitted = submit_batch_folder(
         batch,
@@ -163,13 +161,16 @@ def submit(
         with_objects=not no_objects,
         skip_damaged=skip_damaged,
         model=model,
-        on_receipt=lambda receipt: _emit(receipt, as_json=as_json),
+        title=title,
+        on_receipt=lambda receipt: _emit(receipt, as_json=as_json, verbose=verbose),
     )
     if wait is Wait.FINAL:
         await_final(target, [submitted])
 
 
-def _check_mode(batch: Path | None, *, resume: bool, dry_run: bool, model: Model | None) -> None:
+def _check_mode(
+    batch: Path | None, *, resume: bool, dry_run: bool, model: Model | None, title: str | None
+) -> None:
     """Require exactly one of --batch and --resume, and reject the options that --resume cannot use."""
     if resume == (batch is not None):
         raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
@@ -178,10 +179,22 @@ def _check_mode(batch: Path | None, *, resume: bool, dry_run: bool, model: Model
             "--dry-run cannot be used with --resume",
             advice="to see what would be sent, run `facechain outbox list`",
         )
-    if resume and model is not None:
-        raise UsageError(
-            "--model cannot be used with --resume: a batch in the outbox keeps the model that it has"
-        )
+    for name, value in (("model", model), ("title", title)):
+        if resume and value is not None:
+            raise UsageError(
+                f"--{name} cannot be used with --resume: a batch in the outbox keeps the {name} that it has"
+            )
+
+
+def _plan(batch: Path, target: SubmissionTarget, options: DraftOptions, *, skip_damaged: bool) -> BatchPlan:
+    from ...node.client.submitting.planning import draft_batch, plan_batch
+
+    with bars() as progress:
+        folder = read_folder(batch, progress, skip_damaged=skip_damaged)
+    folder, draft = draft_batch(folder, **options)
+    for warning in folder.warnings:
+        say(f"warning: {warning}")
+    return plan_batch(folder, draft, _genesis(target))
 
 
 def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
@@ -191,6 +204,7 @@ def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
         **content,
         "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
         "parts": len(plan.parts),
+        "title": plan.title or "none",
     }
     for name in ("width", "height", "left_out", "warnings"):
         del shown[name]
@@ -207,5 +221,5 @@ def _genesis(target: SubmissionTarget) -> Genesis:
         return ask_node(target.api, target.data_dir, lambda client: client.genesis())
 
 
-def _emit(receipt: SubmissionReceipt, *, as_json: bool) -> None:
-    emit(receipt.to_json(), as_json=as_json, lines=receipt_lines(receipt))
+def _emit(receipt: SubmissionReceipt, *, as_json: bool, verbose: bool) -> None:
+    emit(receipt.to_json(), as_json=as_json, lines=receipt_lines(receipt, verbose=verbose))

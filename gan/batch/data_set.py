@@ -8,15 +8,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ...consensus.base.hashing import sha256, tagged_hash
-from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, write_card
+from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
 from ...media.dataset.label_digest import LabelHashes
-from ...media.dataset.layout import HASHES_FILE, IMAGES, METADATA_FILE, PUBLISHED_LABELS_FILE
+from ...media.dataset.layout import BATCH_FILE, HASHES_FILE, IMAGES, METADATA_FILE, PUBLISHED_LABELS_FILE
 from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
 from ...media.dataset.published_labels import PublishedLabels, RecordedFile
 from ...media.dataset.table import CLUSTER, FILE_NAME, write_metadata
+from ...media.dataset.title import TITLE_DETAIL
 from ...media.errors import FileRejected
+from ...media.files.atomic_write import write_file
 from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, image_name
+from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
 from .folder import BatchFacts, EncodedImages
 from .folder_labels import SOURCE
@@ -96,6 +99,17 @@ def write_data_set(
     hashes = LabelHashes.of(rows(), list(columns), salt)
     (folder / HASHES_FILE).write_bytes(hashes.encode())
     return _with_details(facts, details | hashes.details()), published
+
+
+def write_title(folder: Path, title: str | None) -> None:
+    """Give a complete batch folder this title, or none: in its clustering stage, its card and its Croissant file."""
+    batch = dict(read_document(folder / BATCH_FILE) or {})
+    for stage in batch.get("stages", ()):
+        details = dict(stage["details"])
+        if stage["label"] == batch["clustering"] and details.pop(TITLE_DETAIL, None) != title:
+            stage["details"] = make_details(details if title is None else details | {TITLE_DETAIL: title})
+            set_title(folder, title, None)
+            write_file(folder / BATCH_FILE, canonical_json(batch))
 
 
 def check_publishable(source: ImageFolder, count: int) -> None:

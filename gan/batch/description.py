@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
 from ...consensus.statement import seed_commitment
+from ...media.portraits.recipe import PORTRAITS_SHA256
 from ..clusters.clustering import ClusteringOptions, SmallClusters
 from ..clusters.image_features import ClusterBy
 from ..clusters.kmeans import KMeansBackend
@@ -83,6 +84,19 @@ class BatchDescription:
 
     def with_seed(self, seed: bytes) -> Self:
         return replace(self, options=replace(self.options, seed=seed))
+
+    def with_fitted_micro_batch(self, stopped: BatchDescription | None) -> Self:
+        """Lower the micro-batch to the size of a small batch of portraits, so that no image is generated in vain.
+
+        Only the pixels of the built-in portraits do not depend on it. A `stopped` run keeps its own.
+        """
+        if self.generator_sha256 != PORTRAITS_SHA256.hex():
+            return self
+        options = self.options
+        fitted = min(options.micro_batch, options.next_person(options.count))
+        return replace(
+            self, options=replace(options, micro_batch=stopped.options.micro_batch if stopped else fitted)
+        )
 
     def open_renderer(
         self, loaded: AnyGenerator | ImageFolder | None = None, *, workers: int | None

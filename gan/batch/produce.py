@@ -31,7 +31,7 @@ from ..data.datasets import Pixels
 from ..data.face_framing import SAMPLE_IMAGES
 from ..faces.generation import AnyGenerator, image_name
 from ..provenance_records import StageRecord, find_label, recorded_terms, terms_of, training_record
-from .data_set import check_publishable, write_data_set
+from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer
 from .engine import Engine, LocalEngine, MarkingEngine
 from .folder import (
@@ -263,6 +263,7 @@ class _Job:
         )
         if final_facts != facts:  # `annotate` reads the records, and its columns then change a stage
             write_records(folder, encoded, labels=labels, facts=final_facts)
+        write_title(folder, options.title)
         return ProducedBatch(
             path=folder,
             count=len(selection.indices),

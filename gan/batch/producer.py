@@ -24,6 +24,7 @@ from ...media.watermark.interface import Watermarks
 from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
 from ..recognition.real_people import Progress as OpenProgress
 from .build_release_filter import CalibratedFilter
+from .data_set import write_title
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
 from .folder import Mark, check_new
@@ -121,11 +122,11 @@ class BatchProducer:
             run.begin(description, is_seed_drawn=is_drawn)
         else:
             self.on_message(f"continuing the stopped run of {run.out}")
-        batch = (
-            self._make(description, run, on_progress)
-            if counts is None
-            else ProducedBatch(path=run.out, **counts)
-        )
+        if counts is None:
+            batch = self._make(description, run, on_progress)
+        else:
+            batch = ProducedBatch(path=run.out, **counts)
+            write_title(run.out, description.options.title)
         run.drop_candidates()
         if needed_people and self._use(batch.next_first or 0).next_person < needed_people:
             shutil.rmtree(run.out)  # it has the seed

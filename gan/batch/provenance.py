@@ -11,6 +11,7 @@ from ...consensus.audit.model_terms import CELEBA_TERMS, DECLARED_ORIGIN, TERMS
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
+from ...media.dataset.title import checked_title
 from ...media.marks.generator_model import VERSION_DETAIL, Model
 from ..clusters.clustering import Clustering, ClusteringOptions
 from ..clusters.stage_record import HISTOGRAM_BINS as HISTOGRAM_BINS  # noqa: PLC0414 - released under this path
@@ -68,8 +69,15 @@ class ProduceOptions:
     """False for a seed that a person made up, and None if that is unknown."""
     publish_labels: bool = False
     """Whether the author's node is to hand out the labels that do not follow from the chain, except `source`."""
+    title: str | None = None
+    """The batch's public name. It does not affect the images, so a stopped run may continue with another."""
 
     def __post_init__(self) -> None:
+        if self.title is not None:
+            try:
+                checked_title(self.title)
+            except ValueError as error:
+                raise ConfigError(str(error)) from error
         if self.publish_labels and not self.public:
             raise ConfigError(
                 "a private batch cannot publish its labels, because labels can be names",

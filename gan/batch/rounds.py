@@ -1,7 +1,7 @@
 """The producer node, which makes and delivers one batch after the other (`facechain produce --every`).
 
     OUT/batch-000001/    the batch folder of each round
-    OUT/rounds.json      how many rounds were delivered
+    OUT/rounds.json      how many rounds were delivered, and the generator of the latest run
 
 A round is made, delivered and then counted, and the next begins only after that. So at most one batch waits for a
 node. Each step can be repeated: generating continues where it stopped, a written folder is not made again, and a
@@ -15,10 +15,10 @@ import gc
 import re
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
@@ -33,8 +33,9 @@ from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord
 from .imagestore import ImageStore
+from .only_copy import loss_of_folder
 from .producer import BatchProducer
-from .unfinished_run import discard_unfinished, unfinished_folder
+from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder
 
 FORMAT: Final = "facechain-rounds-1"
 STATE_FILE: Final = ROUNDS_FILE
@@ -62,6 +63,10 @@ class RoundsFolder:
 
     def of_round(self, number: int) -> Path:
         return self.path / f"batch-{number:06d}"
+
+    def is_round(self, path: Path) -> bool:
+        """Return whether a path is that of one of the rounds, whether or not it still exists."""
+        return _ROUND_NAME.fullmatch(path.name) is not None and path.parent.resolve() == self.path.resolve()
 
     def numbers(self) -> list[int]:
         """Return the numbers of the rounds whose folders are here, oldest first."""
@@ -107,11 +112,28 @@ class RoundsFolder:
         )
 
     def save_delivered(self, number: int) -> None:
-        content = canonical_json({"format": FORMAT, "delivered": number})
+        self._save(delivered=number)
+
+    def generator(self) -> str | None:
+        """Return in hex the SHA-256 of the latest run's generator, if it is known."""
+        with suppress(OSError, ProducerError):
+            saved = (read_document(self.path / STATE_FILE) or {}).get("generator_sha256")
+            return saved if isinstance(saved, str) else stopped_generator(self.of_round(self.delivered() + 1))
+        return None
+
+    def save_generator(self, digest: str | None) -> None:
+        self._save(generator_sha256=digest)
+
+    def _save(self, **changes: object) -> None:
+        content = canonical_json(
+            {**(read_document(self.path / STATE_FILE) or {}), "format": FORMAT, **changes}
+        )
         write_file(self.path / STATE_FILE, content, durability=Durability.NAME)
 
-    def delete_up_to(self, last: int, store: ImageStore | None) -> None:
-        """Delete the folders of the rounds up to `last`, and their images in `store`.
+    def delete_up_to(
+        self, last: int, store: ImageStore | None, spares: Callable[[Path], bool] = lambda _: False
+    ) -> None:
+        """Delete the folders of the rounds up to `last`, and their images in `store`, except those that `spares` names.
 
         A folder loses its name first, so that no kill leaves a part of a batch that looks like a whole one.
         """
@@ -120,6 +142,8 @@ class RoundsFolder:
             shutil.rmtree(deleting)
         for folder in (self.of_round(number) for number in self.numbers() if number <= last):
             if folder.is_symlink() or not folder.is_dir():  # the user has moved the batch elsewhere
+                continue
+            if spares(folder):
                 continue
             if store is not None:
                 with suppress(FileNotFoundError, DecodeError):
@@ -159,17 +183,23 @@ class ProducerNode(Generic[ReceiptT]):
     """The number of the last round. Those of earlier runs count, so that a restart does not raise the limit."""
     keep: int | None = None
     """How many delivered batches to keep, or None for all."""
+    kept_back: Callable[[], Container[bytes]] = frozenset
+    """Returns the manifest hashes of the public batches that were delivered without their files."""
+    on_deleted: Callable[[], object] = lambda: None
+    """Called whenever `keep` has been applied."""
     passing_errors: tuple[type[Exception], ...] = ()
     """The errors of `deliver` and `check_model` that waiting can cure."""
     on_wait: Callable[[Exception], object] = lambda _: None
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
+    _spared: set[Path] = field(default_factory=set)
 
     def run(self) -> Iterator[Round[ReceiptT]]:
         """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
         with self._patiently(self.folder.claim):
             number, due = self.folder.delivered(), self.clock()
             self._delete_old(number)
+            self._patiently(partial(self.folder.save_generator, self.producer.description.generator_sha256))
             while self.batches is None or number < self.batches:
                 number += 1
                 if self.deliver is None and self.folder.of_round(number).exists():
@@ -237,7 +267,21 @@ class ProducerNode(Generic[ReceiptT]):
 
     def _delete_old(self, delivered: int) -> None:
         if self.keep is not None and self.deliver is not None:
-            self._patiently(partial(self.folder.delete_up_to, delivered - self.keep, self.producer.store))
+            spares = partial(self._is_only_copy, cache(self.kept_back))
+            self._patiently(
+                partial(self.folder.delete_up_to, delivered - self.keep, self.producer.store, spares)
+            )
+            self.on_deleted()
+
+    def _is_only_copy(self, kept_back: Callable[[], Container[bytes]], folder: Path) -> bool:
+        """Return whether a run with other options made a batch that no node has, and that cannot be regenerated."""
+        if folder not in self._spared and (loss := loss_of_folder(folder)) and loss[0] in kept_back():
+            self._spared.add(folder)
+            self.producer.on_message(
+                f"warning: --keep leaves {folder}, which was not uploaded: {loss[1]} cannot be regenerated exactly. "
+                "Upload it with `facechain submit`, or delete it yourself"
+            )
+        return folder in self._spared
 
     def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""

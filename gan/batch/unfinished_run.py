@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
@@ -47,6 +47,23 @@ def discard_unfinished(out: Path) -> None:
     (unfinished_folder(out) / RUN_FILE).unlink(missing_ok=True)  # without it, the other files are ignored
     for folder in (building_path(out), unfinished_folder(out)):
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def stopped_description(out: Path) -> BatchDescription | None:
+    """Return the description of a stopped run of the batch `out`, without its seed. None if none can be read."""
+    run = UnfinishedRun(out=out, folder=unfinished_folder(out))
+    with suppress(OSError, ProducerError, KeyError, TypeError, ValueError):
+        if run.is_stopped:
+            return BatchDescription.from_json(
+                (read_document(run.folder / RUN_FILE) or {})["description"], b""
+            )
+    return None
+
+
+def stopped_generator(out: Path) -> str | None:
+    """Return in hex the SHA-256 of the generator with which a stopped run of the batch `out` began."""
+    stopped = stopped_description(out)
+    return None if stopped is None else stopped.generator_sha256
 
 
 @contextmanager
@@ -91,6 +108,12 @@ class UnfinishedRun:
         log = self.folder / LOG_FILE
         return (log.exists() and log.stat().st_size > 0) or (self.folder / WRITTEN_FILE).exists()
 
+    @property
+    def is_stopped(self) -> bool:
+        """Whether there is a run to continue. There is none if the user has taken its complete batch away."""
+        is_moved = (self.folder / WRITTEN_FILE).exists() and not (self.folder / PIXELS_FILE).exists()
+        return (self.folder / RUN_FILE).exists() and not (is_moved and not self.out.exists())
+
     def begin(self, description: BatchDescription, *, is_seed_drawn: bool) -> None:
         """Save the description of a new run, in place of all that the folder holds."""
         self.clear()
@@ -115,8 +138,7 @@ class UnfinishedRun:
         Raises:
             BatchFolderError: the folder holds the run of another batch, or is damaged.
         """
-        is_moved = (self.folder / WRITTEN_FILE).exists() and not (self.folder / PIXELS_FILE).exists()
-        if not (self.folder / RUN_FILE).exists() or (is_moved and not self.out.exists()):
+        if not self.is_stopped:
             return None
         try:
             saved = read_document(self.folder / RUN_FILE) or {}

@@ -446,6 +446,7 @@ class AsyncNodeClient:
         upload: bool = True,
         skip_damaged: bool = False,
         model: Model | str | None = None,
+        title: str | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
@@ -469,6 +470,8 @@ class AsyncNodeClient:
             skip_damaged: skip images of a folder that cannot be registered; the receipt lists them.
             model: the model that generated the images, or its name. Default: the one that their manifests
                 name.
+            title: a name for the batch, of at most 100 characters. It is public for ever, also for a private
+                batch. Default: the one that a produced folder has, or none.
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
@@ -488,6 +491,7 @@ class AsyncNodeClient:
             unpublished=unpublished,
             upload=upload,
             model=model,
+            title=title,
         )
 
     async def dry_run(
@@ -500,6 +504,7 @@ class AsyncNodeClient:
         upload: bool = True,
         skip_damaged: bool = False,
         model: Model | str | None = None,
+        title: str | None = None,
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
@@ -507,7 +512,13 @@ class AsyncNodeClient:
         """
         folder = await in_thread(load_batch, images, lambda *_: None, skip_damaged=skip_damaged)
         folder, draft = draft_batch(
-            folder, private=private, encrypt=encrypt, unpublished=unpublished, upload=upload, model=model
+            folder,
+            private=private,
+            encrypt=encrypt,
+            unpublished=unpublished,
+            upload=upload,
+            model=model,
+            title=title,
         )
         return await in_thread(plan_batch, folder, draft, await self.api.genesis())
 
@@ -569,18 +580,19 @@ class AsyncNodeClient:
 
         `target` is an image (a path, bytes or a hash), a batch, or a stage such as a registered model. With
         `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
-        administrator's.
+        administrator's. A batch of several parts takes a statement for each, and the last one's status is returned.
         """
-        from ...consensus.enums_and_permissions import Kind
-        from .submitting.lost_batches import note_withdrawal
-        from .submitting.retraction import draft_retraction, find_retracted
+        from .submitting.retraction import plan_retractions, send_retractions
 
-        wanted = await in_thread(read_target, target)
-        named, record = await find_retracted(self.api, wanted, key=key.public, record=record)
-        payload = await draft_retraction(self.api, self._outbox(), named, record=record, reason=reason)
-        await in_thread(note_withdrawal, self._outbox(), named)
+        wanted, outbox = await in_thread(read_target, target), self._outbox()
+        payloads = await plan_retractions(
+            self.api, outbox, wanted, key=key.public, record=record, reason=reason
+        )
         author = Author(key=key, network_id=self._trusted)
-        return await author.say(self.api, Kind.RETRACT, payload, wait=wait, timeout=timeout_seconds)
+        sent = await send_retractions(
+            self.api, outbox, author, payloads, wait=wait, timeout_seconds=timeout_seconds
+        )
+        return sent[-1]
 
     async def erase(
         self, target: Id | Image, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS

@@ -58,7 +58,8 @@ def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_pat
         "low",
     )
     clusters = ("--micro-batch", "4", "--cluster-by", "pixels", "--clusters", "1")
-    assert run(["produce", *people, *clusters, "--out", "batch", "--key", "sam", "--wait", "1"]) == 0
+    target = ("--title", "Zoë's *people* / 1", "--out", "batch", "--key", "sam", "--wait", "1")
+    assert run(["produce", *people, *clusters, *target]) == 0
     with NodeClient() as client:
         found = client.audit_batch(Path("batch"))
         assert (found.is_proven, found.not_checked == found.charts, found.card.changed_terms) == (

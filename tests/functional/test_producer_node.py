@@ -19,12 +19,14 @@ from facechain.consensus.payloads import Retract
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from facechain.node.client import NodeClient
+from facechain.node.client.submitting import outbox_pruning
+from facechain.node.keys.keystore import Keystore
 from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.onnx_generators import write_portraits
 from support.portrait_batches import put
 from support.statements import rotation
-from support.submitting import serve
+from support.submitting import images, serve, submit
 
 COMMAND = ("produce", "--generator", "p.onnx", "--count", "4", "--out", "out", "--key", "sam")
 
@@ -270,3 +272,54 @@ def test_batch_that_was_made_before_its_model_was_withdrawn_waits(produce, keepe
     shutil.rmtree("out/batch-000002")
     assert "with another --model-statement" in produce("--batches", "2", "--model-statement", stage)[1]
     assert len(produce("--batches", "2", "--model", "other")[0]) == 1
+
+
+def in_outbox(capsys):
+    return [Path(row["path"]).name for row in output(capsys, "outbox", "list")]
+
+
+def test_keep_prunes_only_final_batches_of_its_own_from_the_outbox(produce, keeper, capsys, data_dir):
+    output(capsys, *submit(images(Path("mine"))))
+    shutil.rmtree("mine")
+    made, _ = produce("--batches", "3", "--keep", "1")
+    assert in_outbox(capsys) == ["mine", "batch-000001", "batch-000002", "batch-000003"]
+    notes = len(list(data_dir.glob("outbox/stages/*")))
+    Keystore(data_dir / "keys").add("admin", ADMIN, None)
+    output(capsys, "checkpoint", "create", str(made[0]["receipt"]["parts"][0]["height"]), "--key", "admin")
+    (last,), _ = produce("--batches", "4", "--keep", "1")
+    assert in_outbox(capsys) == ["mine", "batch-000002", "batch-000003", "batch-000004"]
+    assert len(list(data_dir.glob("outbox/stages/*"))) == notes
+    assert last["receipt"]["stages"][0]["id"] == made[0]["receipt"]["stages"][0]["id"]
+
+
+def test_without_checkpoints_deep_batches_are_pruned_but_no_lost_one(produce, capsys, monkeypatch):
+    produce("--batches", "2", "--keep", "0")
+    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 1)
+    with monkeypatch.context() as patch, ExitStack() as stack:
+        stack.push(serve(patch))  # the same network, without these blocks
+        produce("--batches", "2", "--keep", "0")
+    assert len(in_outbox(capsys)) == 2
+    produce("--batches", "2", "--keep", "0")
+    assert in_outbox(capsys) == ["batch-000002"]
+
+
+def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):
+    code, error = failure(capsys, *COMMAND, "--batches", "1", "--keep", "0", "--no-objects")
+    assert (code, "only copy" in error, Path("out").exists()) == (3, True, False)
+    produce("--batches", "1", "--no-objects")
+    _, log = produce("--batches", "2", "--keep", "0", "--no-objects", "--private")
+    assert (folders(), log.count("--keep leaves")) == (["batch-000001"], 1)
+    output(capsys, *submit(Path("out/batch-000001")))
+    produce("--batches", "2", "--keep", "0")
+    assert folders() == []
+
+
+def test_deleted_portraits_without_files_are_fetched_by_the_logged_id(capsys, tmp_path):
+    command = ("produce", *COMMAND[3:], "--keep", "0", "--no-objects", "--title", "Hourly")
+    assert run([*command, "--batches", "1", "--variety", "low", "--mark"]) == 3
+    assert "Content Credentials" in capsys.readouterr().err
+    assert run([*command, "--batches", "1", "--variety", "low"]) == 0
+    assert run([*command, "--batches", "2"]) == 0  # it continues with portraits
+    assert folders() == list(tmp_path.glob("objects/??/*")) == []
+    assert run(["fetch", capsys.readouterr().out.split()[-1]]) == 0
+    assert len(list(Path("hourly/images").iterdir())) == 4

@@ -233,5 +233,5 @@ def test_the_group_of_a_receipt_leads_to_its_parts(tmp_path: Path, capsys: Captu
     first, second = receipt["batches"]
     assert run(["audit", receipt["group"]]) == 0
     assert "3 audited: 3 verified" in capsys.readouterr().err
-    told = refused(capsys, 3, "retract", receipt["group"], "--reason", "x", "--key", "sam")
-    assert f"retract each of its parts: {first}, {second}" in told
+    error = refused(capsys, 3, "retract", receipt["group"], "--record", "0", "--reason", "x", "--key", "sam")
+    assert f"one of the parts: {first}, {second}" in error

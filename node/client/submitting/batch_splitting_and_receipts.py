@@ -266,6 +266,23 @@ class SubmissionReceipt:
 
     Empty for a resumed submission.
     """
+    title: str | None = None
+    """The batch's title. It proves nothing, so show it with the author."""
+    author_name: str | None = None
+    """For a batch with a title, the name that the administrators gave the author's key."""
+    publication: str | None = None
+    """`published`, `unpublished`, `private` or `encrypted`."""
+    can_regenerate: bool = False
+    """Whether anyone can regenerate the images, so that fetching them needs no files on a node."""
+    link: str | None = None
+    """The address of the batch's page, which `fetch` and `audit` accept. None while a statement is missing."""
+
+    @property
+    def batch(self) -> bytes | None:
+        """The id to fetch, audit or withdraw: that of the only part, or else `group`. None while a statement is missing."""
+        if self.missing:
+            return None
+        return self.parts[0].id if len(self.parts) == 1 else self.group
 
     @property
     def missing(self) -> tuple[str, ...]:
@@ -307,4 +324,8 @@ class SubmissionReceipt:
             "objects": dict(self.objects),
             "left_out": list(self.left_out),
             "warnings": list(self.warnings),
+            "batch": None if self.batch is None else self.batch.hex(),
+            "title": self.title,
+            "publication": self.publication,
+            "link": self.link,
         }

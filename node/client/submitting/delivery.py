@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,8 +21,10 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
+from .batch_parts import registered_parts
 from .batch_splitting_and_receipts import (
     MISSING,
     Part,
@@ -30,6 +33,7 @@ from .batch_splitting_and_receipts import (
     part_header,
     split,
 )
+from .batch_titles import TitleFixedError, author_name, check_registered_title
 from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
@@ -71,6 +75,11 @@ SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequenc
 
 KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""
+
+OLDER_GROUP: Final = (
+    "the batch's id and link lead to an earlier registration of the same images. To fetch or audit this one, "
+    "name each of its parts: {parts}"
+)
 
 RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
@@ -115,6 +124,8 @@ class BatchDelivery:
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
+        self._link: str | None = None
+        self._author_name: str | None = None
         self.receipt: SubmissionReceipt | None = None
         """The status of each of the batch's statements so far; None until the node has first answered."""
 
@@ -137,6 +148,7 @@ class BatchDelivery:
             await self._client.status()
         ):
             self._warnings.append(OLD_NODE_PUBLISHES)
+        await self._check_title()
         try:
             await self._submit_all()
             await self._upload_while(self._wait(wait))
@@ -152,6 +164,28 @@ class BatchDelivery:
                 f"them: {self._objects['skipped']}"
             )
         return self._update_receipt()
+
+    async def _check_title(self) -> None:
+        """Refuse a title before its stage is published, if an earlier registration without it would be reused."""
+        if self.draft.title is None or self._was_signed or self._was_complete:
+            return
+        unsigned = {stage.label: bytes(32) for stage in self.draft.stages}
+        for part in self.parts:
+            for other in (await self._reusable(part_header(self.draft, self.parts, part, unsigned)))[:1]:
+                await check_registered_title(self._client, self.draft, other)
+
+    async def _look_up_link(self) -> None:
+        """Ask the node for the batch's link and its author's name. A failure does not affect the registration."""
+        batch, own = self._update_receipt().batch, tuple(item.id for item in self._part_items if item.id)
+        if batch is None or not self.draft.path:  # nobody reads a marking client's receipts
+            return
+        with suppress(ClientError):
+            self._link = str(await batch_link(self._client, batch))
+            oldest = () if batch in own else await registered_parts(self._client, batch)
+            if oldest and oldest != own:
+                self._warnings.append(OLDER_GROUP.format(parts=", ".join(part.hex() for part in own)))
+        if self.draft.title is not None:
+            self._author_name = await author_name(self._client, self._registered_by)
 
     def _save_receipt(self) -> None:
         """Save the receipt in the outbox, and name the registration in the batch's folder."""
@@ -225,6 +259,11 @@ class BatchDelivery:
             objects=self._objects,
             left_out=() if self._folder is None else self._folder.omitted,
             warnings=(*(() if self._folder is None else self._folder.warnings), *self._warnings),
+            title=self.draft.title,
+            author_name=self._author_name,
+            publication="encrypted" if self.draft.sealed else self.draft.publication.value,
+            can_regenerate=self.draft.can_regenerate,
+            link=self._link,
         )
         return self.receipt
 
@@ -234,7 +273,7 @@ class BatchDelivery:
         Statements that the node already has are skipped.
         """
         ids: dict[str, bytes] = {}
-        self._are_models_checked = False
+        self._are_models_checked, self._link = False, None
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
             await self._submit_stage(stage, item, ids)
@@ -243,6 +282,7 @@ class BatchDelivery:
             await self._submit_part(part, item, ids)
             await self._submit_erasures(part, item)
             self._on_progress("submit", len(self._stage_items) + part.index + 1, steps)
+        await self._look_up_link()
 
     async def _submit_stage(self, stage: StageDraft, item: StatementProgress, ids: dict[str, bytes]) -> None:
         network, author = self.genesis.network_id, self._keys[0]
@@ -273,12 +313,9 @@ class BatchDelivery:
         kept = self._group.statement(item.slot)
         if kept is not None and kept.header.batch != header:
             kept = None
-
-        async def others() -> Sequence[bytes]:
-            found = [await self._client.batches_by_root(key, part.records_root) for key in self._keys]
-            return [other for some in found for other in some if await self._can_reuse(other, header)]
-
-        await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
+        await self._ensure_submitted(
+            item, part.payload, header, kept=kept, others=lambda: self._reusable(header)
+        )
         if item.id is not None and (signed := self._group.statement(item.slot)) and signed.id == item.id:
             self._registered_by = signed.author
 
@@ -296,6 +333,11 @@ class BatchDelivery:
             if digest in erased and item.id is not None:
                 request = Erasure(batch=item.id, record=record)
                 await erased[digest].send(self._client, self._author, digest, request)
+
+    async def _reusable(self, header: BatchHeader) -> Sequence[bytes]:
+        """Return the author's earlier statements that make a part with this header unnecessary."""
+        found = [await self._client.batches_by_root(key, header.records_root) for key in self._keys]
+        return [other for some in found for other in some if await self._can_reuse(other, header)]
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
         """Return whether an earlier registration of the same images, `statement_id`, makes a new one unnecessary.
@@ -564,6 +606,6 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
 
 def add_resume_advice(error: ClientError) -> ClientError:
     """Add to an error's advice that the batch is still saved on disk, and that its submission can be resumed."""
-    if not isinstance(error, BatchWithdrawn):
+    if not isinstance(error, BatchWithdrawn | TitleFixedError):
         error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
     return error

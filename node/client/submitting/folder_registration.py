@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from ....consensus.base.hashing import sha256
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.card import add_registration
+from ....media.dataset.card import add_registration, set_title
 from ....media.dataset.layout import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, REGISTRATION_FILE
 from ....media.dataset.registration_file import (
     FORMAT,
@@ -35,18 +35,20 @@ def note_registration(
     """
     parts, draft = tuple(part.id for part in receipt.parts if part.id is not None), saved.draft()
     try:
-        if receipt.missing or not _holds(folder, saved):
+        if receipt.batch is None or not _holds(folder, saved):
             return []
         registration = FolderRegistration(
             network_id=receipt.network,
             network_name=network_name,
             author=receipt.author,
-            batch=parts[0] if len(parts) == 1 else receipt.group,
+            batch=receipt.batch,
             parts=parts,
         )
         warnings = _write_unless_foreign(folder, registration)
         is_published = draft.publication is Publication.PUBLISHED
         add_registration(folder, registration, is_published=is_published, is_generated=draft.micro_batch > 0)
+        key = f"key {receipt.author.hex()}"
+        set_title(folder, receipt.title, f"{receipt.author_name} ({key})" if receipt.author_name else key)
     except (OSError, FileRejected) as error:
         return [f"the batch's id could not be written into {folder}: {error}"]
     return warnings

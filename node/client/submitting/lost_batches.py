@@ -123,7 +123,7 @@ async def lost_batches(
             receipt = group.receipt()
             if receipt is None or receipt["network_id"] != status["network_id"]:
                 continue
-            height = await _height(client, receipt)
+            height = await batch_height(client, receipt)
             if height is None and not any(group.path.glob("*.withdrawn")):
                 source = group.draft().source
                 warn(
@@ -138,7 +138,7 @@ async def lost_batches(
     return lost
 
 
-async def _height(client: NodeApi, receipt: dict[str, Any]) -> int | None:
+async def batch_height(client: NodeApi, receipt: dict[str, Any]) -> int | None:
     """Return the height of the last block with a part of the batch, or None if a part is in no block."""
     height = 0
     for part in receipt["batches"]:

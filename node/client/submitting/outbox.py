@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.withhold_or_erase_requests import Publication
+from ....media.dataset.title import title_in
 from ....media.files.atomic_write import sync_folder, write_durably
 from ....media.files.locks import file_lock
 from ....media.files.temporary import temporary_folder
@@ -114,24 +115,36 @@ class Draft:
         `published` means hashes, perceptual hashes and image files. `unpublished` means both kinds of hashes,
         but no files. `private` means only the exact hashes.
         """
-        details = (item for stage in self.stages if stage.label == self.model for item in stage.details)
-        return Publication.of(public=self.public, model_details=details)
+        return Publication.of(public=self.public, model_details=self._details(self.model))
 
     @property
     def labels_digest(self) -> str | None:
         """The salted digest of the batch's labels, in hex, if a stage records one."""
         from ....media.dataset.label_digest import DIGEST_DETAIL
 
-        details = (item for stage in self.stages if stage.label == self.clustering for item in stage.details)
-        return dict(details).get(DIGEST_DETAIL)
+        return dict(self._details(self.clustering)).get(DIGEST_DETAIL)
 
     @property
     def published_labels(self) -> RecordedFile | None:
         """The file of labels that the node is to hand out, if a stage records one."""
         from ....media.dataset.published_labels import RecordedFile
 
-        details = (item for stage in self.stages if stage.label == self.clustering for item in stage.details)
-        return RecordedFile.in_stage(details)
+        return RecordedFile.in_stage(self._details(self.clustering))
+
+    @property
+    def title(self) -> str | None:
+        return title_in(self._details(self.clustering))
+
+    @property
+    def can_regenerate(self) -> bool:
+        """Whether the batch has public portraits of the built-in generator, which need no files on any node."""
+        from ....media.portraits.recipe import PORTRAITS_SHA256
+
+        generator = dict(item for stage in self.stages for item in stage.details).get("checkpoint_sha256")
+        return self.seed is not None and self.micro_batch > 0 and generator == PORTRAITS_SHA256.hex()
+
+    def _details(self, label: str | None) -> Iterator[tuple[str, str]]:
+        return (item for stage in self.stages if stage.label == label for item in stage.details)
 
     @property
     def is_list(self) -> bool:
@@ -265,6 +278,8 @@ class Outbox:
         if labels and group.exists and group.draft().labels_digest not in accepted:
             # The same images were produced again with other labels, which need a registration of their own.
             group = OutboxBatch(self.root / "groups" / _name(draft, records, seeds + labels.encode()))
+        if group.exists and not group.is_signed and group.draft().title != draft.title:
+            group.drop()
         if group.exists:
             return group
         group.path.parent.mkdir(parents=True, exist_ok=True)
@@ -279,8 +294,12 @@ class Outbox:
 
     def groups(self) -> tuple[OutboxBatch, ...]:
         """Return every submitted batch that is saved in this folder, oldest first."""
-        found = [OutboxBatch(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
-        return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
+        found = []
+        for path in (self.root / "groups").glob("[0-9a-f]*"):
+            with suppress(FileNotFoundError):  # a running producer may remove it
+                if path.is_dir():
+                    found.append((path.stat().st_mtime_ns, path))
+        return tuple(OutboxBatch(path) for _, path in sorted(found))
 
     def keeps_seed_private(self, commitment: bytes) -> bool:
         """Return whether batches were submitted from the seed with this commitment, and all of them as private."""
@@ -294,8 +313,8 @@ class Outbox:
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
         """Return the ids of the statements into which a large batch was split.
 
-        `group_id` is the id of the whole batch, as shown on its receipt. Nodes cannot look up such ids, so
-        the result is empty unless the submission was completed from this outbox.
+        `group_id` is the id of the whole batch, as shown on its receipt. The result is empty
+        unless the submission was completed from this outbox.
         """
         for group in reversed(self.groups()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
@@ -321,6 +340,10 @@ class Outbox:
         Later batches with the same step (`payload`) can then refer to that statement instead of repeating it.
         """
         write_durably(self._stage_path(network, author, payload), statement.hex().encode("ascii"))
+
+    def drop_stage(self, network: bytes, author: bytes, payload: bytes) -> None:
+        """Undo `keep_stage`, for a stage that no later batch will name."""
+        self._stage_path(network, author, payload).unlink(missing_ok=True)
 
     def forget_stage(self, statement: bytes) -> bool:
         """Make unfinished and later batches sign a stage anew, instead of naming the statement with this id.
@@ -377,6 +400,18 @@ class OutboxBatch:
     def exists(self) -> bool:
         """Whether the batch has been saved to disk. Its folder is created atomically, so it is never partly saved."""
         return (self.path / "batch.json").exists()
+
+    @property
+    def is_signed(self) -> bool:
+        """Whether a statement that registers any of the images exists, here or from an earlier submission."""
+        return any(self.path.glob("part-*.statement")) or bool((self.receipt() or {}).get("batches"))
+
+    def batch_id(self) -> str | None:
+        """Return in hex the id by which nodes know the batch, or None until a node has had all its parts."""
+        receipt = self.receipt()
+        if receipt is None or not receipt["complete"]:
+            return None
+        return str(receipt["batches"][0] if len(receipt["batches"]) == 1 else receipt["group"])
 
     def draft(self) -> Draft:
         """Load the batch's unsigned description from batch.json. Raise CheckFailedError if the file is damaged."""

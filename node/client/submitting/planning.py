@@ -29,6 +29,7 @@ class DraftOptions(TypedDict, total=False):
     unpublished: bool
     upload: bool
     model: Model | str | None
+    title: str | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +58,7 @@ class BatchPlan:
     left_out: tuple[str, ...]
     """The files that would not be submitted."""
     warnings: tuple[str, ...]
+    title: str | None = None
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""
@@ -98,6 +100,7 @@ def draft_batch(
     unpublished: bool = False,
     upload: bool = True,
     model: Model | str | None = None,
+    title: str | None = None,
 ) -> tuple[BatchFolder, Draft]:
     """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
 
@@ -108,8 +111,9 @@ def draft_batch(
     from ....media.marks.generator_model import Model
     from ..batch.apply_privacy_level import apply_publication
     from ..batch.attach_model import with_model
+    from ..batch.attach_title import with_title
 
-    folder = with_model(folder, None if model is None else Model.of(model))
+    folder = with_title(with_model(folder, None if model is None else Model.of(model)), title)
     folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
     return folder, make_draft(
         folder,
@@ -142,4 +146,5 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         payload_bytes=sum(len(part.payload.encode()) for part in parts),
         left_out=tuple(folder.omitted),
         warnings=folder.warnings,
+        title=draft.title,
     )

@@ -1,4 +1,4 @@
-"""Checks a user's request to withdraw a registration, and builds the `Retract` payload that announces it.
+"""Checks a user's request to withdraw a registration, and sends the `Retract` statements that announce it.
 
 The target is a batch of images, one image, or a stage (a recorded step in making images, such as training).
 """
@@ -8,13 +8,56 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ....consensus.base.errors import DecodeError
+from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import Retract
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import RefusedError, UsageError
+from .batch_parts import group_parts
+from .lost_batches import note_withdrawal
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
+    from ..base.responses import StatementStatus
     from .outbox import Outbox
+    from .statement_signing import Author
+
+
+async def plan_retractions(
+    client: NodeApi, outbox: Outbox, target: WithdrawalTarget, *, key: bytes, record: int | None, reason: str
+) -> list[Retract]:
+    """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one."""
+    parts = () if target.is_file else await group_parts(client, outbox, target.digest)
+    if len(parts) > 1 and record is not None:
+        raise UsageError(
+            f"--record counts within a part, and this batch has {len(parts)} parts",
+            advice=f"name the image, or one of the parts: {', '.join(part.hex() for part in parts)}",
+        )
+    if not parts:
+        named, record = await find_retracted(client, target, key=key, record=record)
+        parts = (named,)
+    return [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
+
+
+async def send_retractions(
+    client: NodeApi,
+    outbox: Outbox,
+    author: Author,
+    payloads: list[Retract],
+    *,
+    wait: int,
+    timeout_seconds: float,
+) -> list[StatementStatus]:
+    """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
+    sent = []
+    for payload in payloads:
+        await in_thread(note_withdrawal, outbox, payload.target)
+        sent.append(await author.say(client, Kind.RETRACT, payload, wait=0, timeout=timeout_seconds))
+    if not wait:
+        return sent
+    # A key's statements enter the chain in order, so only the wait for the last one takes time.
+    waits = (client.wait(item.id, confirmations=wait, timeout_seconds=timeout_seconds) for item in sent[::-1])
+    return [await waiting for waiting in waits][::-1]
 
 
 async def find_retracted(

@@ -15,8 +15,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from ....media.dataset.title import TITLE_STAGE_NAME
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UnreachableError, UsageError
+from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
@@ -74,6 +76,8 @@ class Submitter:
             await check_produced_batch(self.client, self.outbox, draft)
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
+        if options.get("title") is not None:
+            check_same_title(draft, group.draft().title)
         if options.get("model") is not None and not _models(draft) <= _models(group.draft()):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with another model or with none",
@@ -116,6 +120,9 @@ class Submitter:
         try:
             with group.locked():
                 return await self._run(delivery, group, wait)
+        except TitleFixedError:
+            group.drop()  # nothing of it is signed, and it can never be sent
+            raise
         except ModelWithdrawnError as error:
             if folder is not None and group.statement("part-0000") is None:
                 group.drop()  # so that the images can be submitted with another model
@@ -243,5 +250,7 @@ def _models(draft: Draft) -> set[tuple[object, ...]]:
     The flag for partly AI-generated images is left out, because earlier releases did not record it.
     """
     return {
-        (stage.name, stage.artifact, frozenset(stage.details) - {COMPOSITE_DETAIL}) for stage in draft.stages
+        (stage.name, stage.artifact, frozenset(stage.details) - {COMPOSITE_DETAIL})
+        for stage in draft.stages
+        if stage.name != TITLE_STAGE_NAME
     }

@@ -53,7 +53,7 @@ class UnattendedSubmitter:
     _warned: set[str] = field(default_factory=set)
 
     async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
-        """Return the receipt once the batch at `path` is in a block and the node has its files.
+        """Return the receipt once the batch at `path` is in a block and the node has the files that it is to get.
 
         Batches from the folders beside it are sent again if the chain has lost them.
 
@@ -74,7 +74,9 @@ class UnattendedSubmitter:
         wait = max(self.options.get("wait", 0), 1)
         try:
             if begun := await in_thread(self._begun, folder.manifest_hash):
-                receipt = await submitter.deliver(begun, wait=wait, folder=folder)
+                receipt = await submitter.deliver(
+                    begun, wait=wait, folder=folder, upload=self.options.get("upload")
+                )
             else:
                 options: DraftOptions = {**self.options, "author": self.key.public, "wait": wait}
                 receipt = await submitter.submit(folder, **options)
@@ -90,7 +92,8 @@ class UnattendedSubmitter:
     def _begun(self, manifest_hash: bytes) -> OutboxBatch | None:
         """Return the earlier submission that may have registered these images.
 
-        One that is not signed yet is dropped if it is another key's, or would publish what is now to be private.
+        One that is not signed yet is dropped if it is another key's, has another title, or would publish what is
+        now to be private.
         """
         is_private = self.options.get("private") or self.options.get("encrypt")
         for group in _Selection(self.outbox, lambda draft: draft.manifest_hash == manifest_hash).groups():
@@ -100,7 +103,11 @@ class UnattendedSubmitter:
                 if reveals:
                     self._warn(f"{draft.path} was already signed as a public batch, and stays public")
                 return group
-            if draft.author == self.key.public and not reveals:
+            if (
+                draft.author == self.key.public
+                and not reveals
+                and self.options.get("title") in {None, draft.title}
+            ):
                 return group
             group.drop()
         return None

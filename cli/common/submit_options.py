@@ -1,0 +1,23 @@
+"""The options that `submit` and `produce` share for naming a batch and for printing its receipt."""
+
+import click
+
+from ...media.dataset.title import TITLE_CHARACTERS_MAX, checked_title
+
+
+def _title(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:
+    try:
+        return None if text is None else checked_title(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
+
+
+title_option = click.option(
+    "--title",
+    metavar="TEXT",
+    callback=_title,
+    help=f"Name of the batch, public for ever even if the batch is private. At most {TITLE_CHARACTERS_MAX} characters.",
+)
+verbose_receipt_option = click.option(
+    "--verbose", "-v", is_flag=True, help="Also show the other hashes, such as the id of each stage and part."
+)

@@ -1,0 +1,54 @@
+"""Adds the title that the user gives with `--title` to a batch's provenance. `media.dataset.title` reads it back."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ....consensus.enums_and_permissions import StageType
+from ....consensus.payloads import MAX_STAGE_DETAILS
+from ....media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title
+from ..base.errors import UsageError
+from .batch_rejection import BatchRejected
+from .provenance_stages import STAGES_MAX, StageDraft
+
+if TYPE_CHECKING:
+    from .batch_reader import BatchFolder
+
+
+def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
+    """Return the batch with this title in place of the folder's own. With None, return it unchanged.
+
+    Raises:
+        UsageError: the title is empty, too long or has control characters.
+        BatchRejected: the batch's clustering stage is already on the chain, or its stages have no room.
+    """
+    if title is None:
+        return folder
+    try:
+        detail = {TITLE_DETAIL: checked_title(title)}
+    except ValueError as error:
+        raise UsageError(str(error)) from error
+    stages = {stage.label: stage for stage in folder.stages}
+    own = _empty_stage(folder) if folder.clustering is None else stages.get(folder.clustering)
+    if own is not None:
+        details = dict(own.details) | detail
+        stages[own.label] = replace(own, details=tuple(sorted(details.items())))
+        if len(details) <= MAX_STAGE_DETAILS and len(stages) <= STAGES_MAX:
+            return replace(folder, stages=tuple(stages.values()), clustering=own.label)
+    raise BatchRejected(f"the stages of {folder.path} cannot take a title", advice="leave out --title")
+
+
+def _empty_stage(folder: BatchFolder) -> StageDraft:
+    """Return a stage for a batch without clusters. The manifest's hash keeps other batches from sharing it."""
+    label = TITLE_DETAIL
+    while any(stage.label == label for stage in folder.stages):
+        label = f"batch-{label}"
+    return StageDraft(
+        label=label,
+        stage_type=StageType.CLUSTERING,
+        artifact=folder.manifest_hash,
+        inputs=(),
+        name=TITLE_STAGE_NAME,
+        details=(),
+    )

@@ -1,0 +1,27 @@
+"""Finds the statements behind the id on a receipt, which for a batch of several parts is the id of their group."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import NotFoundError
+from ..base.responses import Fields
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import Outbox
+
+
+async def registered_parts(client: NodeApi, group: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the oldest registration of a group. Return none for any other id, also that of a part."""
+    try:
+        parts = Fields.of("parts", await client.get(f"/v1/batches/{group.hex()}/parts")).hashes("parts")
+    except NotFoundError:
+        return ()
+    return () if group in parts else parts
+
+
+async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the user's own registration of a group, or else those that the node knows."""
+    return await in_thread(outbox.parts_of, group) or await registered_parts(client, group)

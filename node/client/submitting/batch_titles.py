@@ -1,0 +1,47 @@
+"""Keeps a batch from being submitted under a second title, and finds the name of the author to show with a title."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from ....media.dataset.title import title_in
+from ..base.errors import ClientError, UsageError
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import Draft
+
+
+class TitleFixedError(UsageError):
+    """The images are already signed with another title, or with none."""
+
+
+def check_same_title(draft: Draft, earlier: str | None) -> None:
+    """Raise `TitleFixedError` unless a batch has the title with which its images were signed before."""
+    if draft.title != earlier:
+        how = "without a title" if earlier is None else f"with the title {earlier!r}"
+        raise TitleFixedError(
+            f"the images of {draft.source} were already submitted {how}, and a registration cannot be changed",
+            advice="to get its receipt, leave out --title, also when you produce the batch",
+        )
+
+
+async def check_registered_title(client: NodeApi, draft: Draft, part: bytes) -> None:
+    """Raise `TitleFixedError` if the node shows another title for `part`. A pruned statement shows nothing."""
+    header = (await client.statement(part)).content.get("batch")
+    if not isinstance(header, dict):
+        return
+    stage: object = {}
+    if isinstance(clustering := header.get("clustering"), str):
+        stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload")
+    if isinstance(stage, dict):
+        check_same_title(draft, title_in(stage.get("details", {}).items()))
+
+
+async def author_name(client: NodeApi, key: bytes) -> str | None:
+    """Return the name that the administrators gave a key, if the node reports one."""
+    with suppress(ClientError):
+        entries = (await client.roles(None)).entries
+        return next((entry.name for entry in entries if entry.key == key and entry.name), None)
+    return None
