@@ -38,7 +38,7 @@ KEPT_BYTES: Final = 16 << 20
 WAITING_MAX: Final = 200
 """Maximum number of thumbnail requests waiting to be generated. Further requests get 503."""
 PORTRAITS_PER_MINUTE: Final = 900
-"""Most portraits that are regenerated for all visitors together, which takes about a quarter of one core."""
+"""Most portraits that are regenerated for all visitors together, so that they never keep a core busy for long."""
 PORTRAITS_WAITING_MAX: Final = 128
 """A portrait waits for its turn only behind fewer requests than this, which leaves room for stored images."""
 

@@ -83,6 +83,10 @@ class UploadList:
             self.save()
             self._disconnect()
 
+    @property
+    def is_open(self) -> bool:
+        return self._database is not None
+
     def add(self, digest: bytes, location: Location, size_bytes: int = 0) -> None:
         """Note where a file is, and its size in the folder. One `save` then writes many such notes at once."""
         with self._lock:

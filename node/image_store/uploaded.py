@@ -85,6 +85,8 @@ class UploadedFiles(HashedFiles):
         if not self._surveyed.is_set():
             yield from self.labels.measure()
         for first in range(256):
+            if not self.listed.is_open:  # the node is stopping
+                return
             listed, found = self.listed.starting_with(first), self._found(first)
             differing = [key for key in listed | found if listed.get(key) != found.get(key, Location.LOST)]
             for start in range(0, len(differing), ROWS_PER_STEP):

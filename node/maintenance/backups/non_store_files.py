@@ -36,11 +36,13 @@ class BackupItem:
     Otherwise an existing item is left alone, because it is newer than the backup. For example, a revoked API
     token must not come back, and an administrator's record of checkpoint votes must not lose one.
     """
+    is_optional: bool = False
+    """Whether a backup goes on without this file if it cannot be copied, because a node can make it again."""
 
 
 ITEMS: Final = (
     BackupItem(name="hidden", is_merged=True),
-    BackupItem(name="uploads.sqlite"),
+    BackupItem(name="uploads.sqlite", is_optional=True),
     BackupItem(name="objects", is_merged=True),
     BackupItem(name="references", is_merged=True),
     BackupItem(name="erasures"),
@@ -118,21 +120,27 @@ def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tu
 
     `reading` gives the rights with which the data directory is read.
     """
-    present = (item for item in ITEMS if (root / item.name).exists())
-    copied = tuple(
-        _copy(item, root / item.name, backup / (item.saved_as or item.name), reading, in_use=True)
-        for item in present
-    )
+    copied = []
+    for item in (item for item in ITEMS if (root / item.name).exists()):
+        target = backup / (item.saved_as or item.name)
+        try:
+            copied.append(_copy(item, root / item.name, target, reading, in_use=True))
+        except OSError:
+            if not item.is_optional:
+                raise
+            target.unlink(missing_ok=True)
     sync_everything()  # one call for what may be a million files
-    return copied
+    return tuple(copied)
 
 
 def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
     """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
-    known = _NOT_LISTED | {item.name for item in ITEMS}
+    known = _NOT_LISTED | {
+        item.name for item in ITEMS if not item.is_optional or (backup / item.name).exists()
+    }
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
-    lists = (DataDir(root=root).bucket_index.name, DataDir(root=root).upload_list.name)
+    lists = (DataDir(root=root).bucket_index.name, f"{DataDir(root=root).upload_list.name}-")
     others = (path for path in others if not path.name.startswith(lists))
     return tuple(sorted(path.name for path in others if _has_files(path)))
 

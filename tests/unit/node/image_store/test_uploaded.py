@@ -100,6 +100,12 @@ def test_a_damaged_list_is_made_again(tmp_path, offset):
         assert files.count == 3
 
 
+def test_a_backup_leaves_a_damaged_list_out(tmp_path):
+    (tmp_path / "uploads.sqlite").write_bytes(b"?" * 4_096)
+    (backup := tmp_path / "backup").mkdir()
+    assert (save_files(tmp_path, backup), files_left_out(tmp_path, backup)) == ((), ("uploads.sqlite",))
+
+
 def test_a_list_of_a_newer_release_is_left_alone(tmp_path):
     with closing(sqlite3.connect(path := tmp_path / "uploads.sqlite")) as database:
         database.execute("PRAGMA user_version = 2")
