@@ -23,10 +23,11 @@ _PUBLISHED_AS: Final = {
 def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
     """Return the receipt of a batch as lines of text, which end with its link and the command to fetch it.
 
-    With `verbose`, or if a statement is missing, a table of all statements comes first.
+    With `verbose`, a table of all statements comes first. It is also shown if a statement is missing, and for an
+    encrypted batch of several parts, because viewers open it part by part.
     """
     lines = [*facts(_facts(receipt)), *_how_to_fetch(receipt)]
-    if not (verbose or receipt.missing):
+    if not (verbose or receipt.missing or (receipt.publication == "encrypted" and len(receipt.parts) > 1)):
         return lines
     table = [
         (item.label, item.level, "" if item.height is None else str(item.height), (item.id or b"").hex())
