@@ -84,9 +84,9 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
         say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
         return
     group = _find(data_dir, batch)
-    summary = _summary(group)
+    state = _summary(group)["state"]
     group.drop()
-    say(f"dropped {_shown_id(summary)}, which was {summary['state']}")
+    say(f"dropped {group.path.name}, which was {state}")
 
 
 def _shown_id(row: dict[str, Any]) -> str:

@@ -74,11 +74,7 @@ def write_data_set(
         terms=recorded_terms(facts.stages) or terms_of(training),
         is_declared=is_declared,
         variety=None if options.portraits is None or is_declared else options.portraits.variety,
-        columns={
-            CLUSTER: "its cluster, which the files in `clustering/` describe.",
-            **({} if options.portraits is None else PORTRAIT_COLUMNS),
-            **{name: column.meaning for name, column in columns.items()},
-        },
+        columns=_meanings(columns, options),
     )
     write_card(folder, card)
     if not (columns and options.public):
@@ -99,6 +95,14 @@ def write_data_set(
     hashes = LabelHashes.of(rows(), list(columns), salt)
     (folder / HASHES_FILE).write_bytes(hashes.encode())
     return _with_details(facts, details | hashes.details()), published
+
+
+def _meanings(columns: Mapping[str, Column], options: ProduceOptions) -> dict[str, str]:
+    return {
+        CLUSTER: "its cluster, which the files in `clustering/` describe.",
+        **({} if options.portraits is None else PORTRAIT_COLUMNS),
+        **{name: column.meaning for name, column in columns.items()},
+    }
 
 
 def write_title(folder: Path, title: str | None) -> None:

@@ -147,6 +147,7 @@ def produce(
         selection = job.select(engine, spool, log, fit_clusters)
         with building_folder(out) as folder:
             batch = job.write(folder, engine, selection, annotate, keep_names)
+            write_title(folder, options.title)
             if run is not None:
                 run.save_written(
                     folder, {name: value for name, value in asdict(batch).items() if name != "path"}
@@ -263,7 +264,6 @@ class _Job:
         )
         if final_facts != facts:  # `annotate` reads the records, and its columns then change a stage
             write_records(folder, encoded, labels=labels, facts=final_facts)
-        write_title(folder, options.title)
         return ProducedBatch(
             path=folder,
             count=len(selection.indices),

@@ -194,7 +194,7 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         (("stranger", batch["id"]), 5, "unauthorized-author"),
         (("sam", "ab" * 32), 1, "neither on the chain nor in this node's mempool"),
         (("sam", "ab"), 3, "ab is neither an existing file nor a hash of 64 hex digits"),
-        (("sam", " a" * 32), 3, "is neither an existing file nor a hash of 64 hex digits"),
+        (("sam", " a" * 32), 1, "has no batch whose id starts with"),
         (("sam", batch["id"], "--record", "4"), 3, "no --record 4: its records are numbered 0 to 3"),
         (("nobody", batch["id"]), 1, "nobody"),
     )
