@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from .auditing.proof_files import Proof, verify_proof
     from .auditing.reproduction import Reproduction
     from .base.checkpoint_status import Checkpoints
+    from .base.data_set_listing import DataSetPage, ListedDataSet
     from .base.errors import (
         CheckFailedError,
         ClientError,
@@ -98,6 +99,7 @@ __all__ = [
     "ClientError",
     "Compliance",
     "DataSetAudit",
+    "DataSetPage",
     "Detected",
     "Detection",
     "ErasureReceipt",
@@ -111,6 +113,7 @@ __all__ = [
     "JudgedAbsence",
     "LedgerKey",
     "LeftOut",
+    "ListedDataSet",
     "LooseAudit",
     "MarkedImage",
     "MarkingClient",
@@ -176,6 +179,7 @@ _MODULES = {
     ".base.events": "Event ReceiptEvent TipEvent",
     ".base.node_requests": "NodeBusy NodeRefused",
     ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
+    ".base.data_set_listing": "DataSetPage ListedDataSet",
     ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
     ".base.links": "read_link",
     ".base.low_level_client": "NodeApi",

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from .auditing.bulk_audit import Audited
     from .auditing.bulk_inputs import AuditSource
     from .auditing.proof_files import Proof
+    from .base.data_set_listing import DataSetPage
     from .base.events import Event
     from .base.image_responses import Registration
     from .base.responses import NodeStatus, StatementStatus
@@ -338,6 +339,21 @@ class AsyncNodeClient:
                 return await fetch_batch_proof(client, image)
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
+
+    async def data_sets(self, words: str = "", *, before: int | None = None, limit: int = 20) -> DataSetPage:
+        """Return a page of the node's published data sets, newest first. The list is the node's word.
+
+        Args:
+            words: each must be in the title, or in the name of the model or author.
+            before: `next_before` of the previous page.
+            limit: the length of a page, at most 100.
+
+        Raises:
+            RefusedError: the node runs release 0.6.0 or an earlier one.
+        """
+        from .base.data_set_listing import list_data_sets
+
+        return await list_data_sets(self.api, words, before=before, limit=limit)
 
     async def fetch(
         self,

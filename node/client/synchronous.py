@@ -55,6 +55,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     audit_data_set = blocking(AsyncNodeClient.audit_data_set)
     detect = blocking(AsyncNodeClient.detect)
     proof = blocking(AsyncNodeClient.proof)
+    data_sets = blocking(AsyncNodeClient.data_sets)
     fetch = blocking(AsyncNodeClient.fetch)
     compliance = blocking(AsyncNodeClient.compliance)
     submit = blocking(AsyncNodeClient.submit)
