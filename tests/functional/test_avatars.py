@@ -18,8 +18,8 @@ from support.portrait_batches import encoded, portrait, put, register
 
 @pytest.fixture
 def faces(keeper, tmp_path):
-    """Register three portraits. The node lacks the file of the last."""
-    files = register(keeper, tmp_path / "batch").files
+    """Register three portraits. The node lacks the file of the last, and cannot regenerate it."""
+    files = register(keeper, tmp_path / "batch", model=b"\1" * 32).files
     write_objects(tmp_path / "objects", [describe(portrait(index)) for index in range(2)])
     return [Image.open(file).convert("RGB") for file in files]
 
