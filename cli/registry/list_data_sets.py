@@ -44,10 +44,8 @@ def list_command(
     With WORDS, list only those that have every word in their title, or in the name of their model or author. Any author
     may use any title. The list is the node's word, and `facechain fetch` checks a data set against the chain.
     """
-    from ...node.client.base.data_set_listing import list_data_sets
-
     with node_client(api, data_dir) as node:
-        page = node.ask(lambda client: list_data_sets(client, " ".join(words), before=before, limit=limit))
+        page = node.data_sets(" ".join(words), before=before, limit=limit)
     trusted = trusted_network(None, data_dir)
     # An id can be fetched only from a trusted network. A link names its own.
     with_links = trusted is None or any(parse_link(entry.link).network != trusted for entry in page.data_sets)
