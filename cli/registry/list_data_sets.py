@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from ...media.dataset.link import parse_link
 from ...node.client.base.node_url import without_credentials
 from ..common.options import api_option, data_dir_option, examples, json_option
 from ..common.output import emit, say
@@ -48,7 +47,7 @@ def list_command(
         page = node.data_sets(" ".join(words), before=before, limit=limit)
     trusted = trusted_network(None, data_dir)
     # An id can be fetched only from a trusted network. A link names its own.
-    with_links = trusted is None or any(parse_link(entry.link).network != trusted for entry in page.data_sets)
+    with_links = trusted is None or not all(entry.link.endswith(trusted.hex()) for entry in page.data_sets)
     emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets, with_links=with_links))
     if as_json:
         return

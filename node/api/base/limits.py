@@ -163,7 +163,7 @@ FACES_PER_PAGE: Final = 60
 """Number of images on one explorer page of a block or batch."""
 
 NEWEST_FACES: Final = 18
-"""Number of recently registered images on the explorer's home page."""
+"""Number of images that `newest_faces` returns. No page uses it now, but release 0.1.0 offered it."""
 
 SEARCH_CHARACTERS_MAX: Final = 200
 IMAGE_PREVIEW_BYTES_MAX: Final = 512 << 10
