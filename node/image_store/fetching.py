@@ -343,7 +343,12 @@ class ImageFetcher:
 
     def _store(self, images: Mapping[bytes, bytes], wanted: WantedFiles) -> bool:
         """Replace damaged and lost uploads, and cache the other files. Return whether those fitted."""
-        others = {digest: data for digest, data in images.items() if not self._folders.repair(digest, data)}
+        others = {
+            digest: data
+            for digest, data in images.items()
+            # Two searches may deliver the same upload.
+            if not self._folders.repair(digest, data) and digest not in self._folders.uploaded
+        }
         fits = self._folders.fetched.keep(others, wanted.time_s)
         if not fits and wanted.is_single:
             for digest, data in others.items():
