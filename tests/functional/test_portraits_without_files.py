@@ -118,6 +118,11 @@ def test_copies_and_round_avatars_are_confirmed_until_the_face_is_erased(keeper,
     assert not any(match["comparison"] for match in matches(keeper, capsys, tmp_path, face()))
 
 
+def test_a_file_hash_is_proven_only_if_the_regenerated_file_has_it(keeper, tmp_path):
+    batch = register(keeper, tmp_path / "batch", 2, instead={1: photograph()}, keep_pixel_hash=True)
+    assert [run(["audit", record.file_hash.hex(), "--regenerate"]) for record in batch.records] == [0, 2]
+
+
 def test_a_false_seed_confirms_nothing(keeper, tmp_path, capsys):
     register(keeper, tmp_path / "batch", 1, instead={0: portrait(2)})
     assert not any(match["comparison"] for match in matches(keeper, capsys, tmp_path, face(2)))

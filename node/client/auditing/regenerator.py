@@ -179,7 +179,7 @@ class Regenerator:
                 found = await self._compare(part, record, image)
                 if not found.regenerated or has_pixels:
                     return found.of_file_with(None if image is None else image.further_data)
-                file = await self._registered_file(record)
+                file = await self._registered_file(part, record)
                 if file is not None and file.pixel_hash == record.pixel_hash:
                     return found.of_file_with(file.further_data)
             except (ClientError, ExplainedError) as error:
@@ -197,12 +197,14 @@ class Regenerator:
             self._group, place = _PortraitGroup(self._pool, part, record, image), 0
         return (await asyncio.shield(self._group.results))[place]
 
-    async def _registered_file(self, record: Record) -> AuditedImage | None:
+    async def _registered_file(self, part: OpenedPart, record: Record) -> AuditedImage | None:
         async with self._downloading:  # files can be large, so one is held at a time
             try:
                 data = None if self._client is None else await self._client.image_object(record.file_hash)
             except ClientError:
                 data = None
+            if data is None and isinstance(part, PortraitRecipe):
+                data = await self._compute(partial(_portrait_file, part, record))
             if data is None or sha256(data) != record.file_hash:
                 raise CheckFailedError(
                     "the file with this hash was not compared, because the node did not send it",
@@ -364,6 +366,14 @@ def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) 
         text="the registered seed gives other pixels, and this generator gives the same pixels on every machine",
         difference_levels=levels,
     )
+
+
+def _portrait_file(recipe: PortraitRecipe, record: Record) -> bytes:
+    """Encode a portrait as its producer did. A mark or another version of zlib gives other bytes."""
+    from ....media.pixels.png_encoding import encode_png
+    from ....media.regeneration import render_portrait
+
+    return encode_png(render_portrait(recipe, record.generator_index).to_array())
 
 
 def _examined(data: bytes) -> AuditedImage | None:
