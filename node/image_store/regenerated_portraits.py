@@ -14,7 +14,7 @@ from functools import partial
 from threading import Lock
 from typing import Final
 
-from ...consensus.audit.combine_registrations import Result, result_of
+from ...consensus.audit.combine_registrations import Result
 from ...consensus.image_records import Record
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
@@ -158,7 +158,7 @@ class RegeneratedPortraits:
     def _batch_result(self, revocations: RevocationReader, batch: CachedBatch) -> Result:
         key = (batch.tip, batch.statement.id)
         if (result := self._batch_results.get(key)) is None:
-            result = result_of(revocations.of_statement(batch.statement.id, at_hand=batch.statement))
+            result = revocations.result_of_batch(batch.statement.id, batch.batch)
             with self._lock:
                 put_bounded(self._batch_results, key, result, BATCHES_KEPT)
         return result
