@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...media.system.trial_hint import QUICK_WAY
 from ...node.client.base.hash_parsing import parse_hash
-from ...node.settings.data_dir import QUICK_WAY
 from ..errors import UsageError
 from .hexadecimal import read_hash
 from .output import say

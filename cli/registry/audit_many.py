@@ -153,7 +153,7 @@ class AuditRun:
                     "there is nothing to audit: the list is empty",
                     advice="give one hash or path on each line",
                 )
-            output, singles = AuditOutput(file, out, as_json=self.as_json), []
+            output, singles = AuditOutput(file, out, as_json=self.as_json), list[Path | str]()
             for item in given:
                 found: BatchAudit | DataSetAudit | None = None
                 if isinstance(item, Path):

@@ -25,8 +25,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from ...consensus.base.exit_codes import ErrorWithValues, ExitCode
 from ...consensus.base.signing import LedgerKey, NodeKey
+from ...media.system.trial_hint import QUICK_WAY
 from ...media.system.users import real_uid
-from ..settings.data_dir import QUICK_WAY
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
 from .owner_only_files import create_private_file, make_private_directory, read_private_file

@@ -20,11 +20,6 @@ KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
 """The file name of the root certificate, in the folder of the certificates that sign C2PA manifests."""
 
-QUICK_WAY: Final = (
-    "for a trial, run `facechain testnet up --mine --keep` and the `export` line that it prints"
-)
-"""Advice for a user who has no genesis file, key or node yet."""
-
 _SECRETS: Final = (
     *("store", "keys", "keys/*.pem", "tokens", "tokens/*.json", f"certificate/{KEY_FILE}"),
     *("node-key.pem", "p2p-tls.pem", "api-token", "admin-token"),

@@ -32,7 +32,7 @@ from ...consensus.params import (
 )
 from ...media.files.atomic_write import write_file
 from ...media.files.text_decoding import json_advice
-from .data_dir import QUICK_WAY
+from ...media.system.trial_hint import QUICK_WAY
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"

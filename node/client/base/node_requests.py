@@ -17,7 +17,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, co
 from typing import TYPE_CHECKING, Any, Final, Self
 from urllib.parse import urlsplit
 
-from ...settings.data_dir import QUICK_WAY
+from ....media.system.trial_hint import QUICK_WAY
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
 from .responses import AnswerError
