@@ -84,7 +84,8 @@ def plain_headline(text: str) -> str:
         has_covered_faces=match["claim"] == COVERED_FACES,
         is_composite=bool(match["partly"]),
     )
-    return f"registered as {claim}{match['reproduced'] or ''}{text[match.end() :]}"
+    attested = " and attested by another key" if match["reproduced"] else ""
+    return f"registered as {claim}{attested}{text[match.end() :]}"
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
@@ -159,7 +160,7 @@ def reproduction_note(found: Reproduction | None) -> str:
         return f" (not generated again: {found.text})"
     if found is not None and found.further_data is not None:
         return f" (not proven: {found.text})"
-    return " (reproduced on this machine)" if found is not None and found.regenerated else ""
+    return " (regenerated on this machine)" if found is not None and found.regenerated else ""
 
 
 def remedy_lines(
@@ -470,7 +471,7 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
     yield "checkpoint", covered
     yield "withdrawn", _retracted(story)
     yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
-    yield "reproduced", _attested(story)
+    yield "attested", _attested(story)
     yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
 
 
@@ -564,4 +565,4 @@ def _attested(story: Provenance) -> str:
     if more > 0 and not by:
         return f"no attestation counts ({more} by disputed keys, or not shown)"
     by += [f"not counting {more} more (disputed, or not shown)"] if more > 0 else []
-    return f"attested by {', '.join(by)}" if by else NONE_SHOWN if story.attested_keys is None else NONE
+    return f"by {', '.join(by)}" if by else NONE_SHOWN if story.attested_keys is None else NONE

@@ -151,7 +151,7 @@ def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
 def _count_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
     present = "" if found.folder is None else f"{found.present + found.moved:,} present, "
     excused = f"; {found.excused:,} withdrawn or erased, and absent" if found.excused else ""
-    yield "images", f"{found.registered:,} registered, {present}{found.reproduced:,} reproduced{excused}"
+    yield "images", f"{found.registered:,} registered, {present}{found.reproduced:,} regenerated{excused}"
     if found.labels is not None and found.labels.is_missing:
         yield "labels", "missing; `facechain fetch` writes those that follow from the chain"
     elif found.labels is not None:

@@ -78,7 +78,7 @@ def loose_lines(found: LooseAudit) -> list[str]:
     ]
     if found.exit_code is ExitCode.UNVOUCHED and not found.network_trusted:
         lines.append("What to do: give the network that you trust with --trust-network")
-    counts = ("images", f"{found.images:,} here, {found.reproduced:,} reproduced")
+    counts = ("images", f"{found.images:,} here, {found.reproduced:,} regenerated")
     lines += ["", *facts((*_problem_rows(found), counts, ("labels", labels_text(found.labels))))]
     for share in found.shares:
         lines += ["", _completeness(share), *facts(batch_rows(share.batch, is_trusted=found.network_trusted))]

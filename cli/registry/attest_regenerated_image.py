@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     metavar="N",
     help="Which registration to attest, if there are several. The oldest is 0.",
 )
-@click.option("--note", default="", help="A note on how you reproduced it. It is public on the chain.")
+@click.option("--note", default="", help="A note on how you regenerated it. It is public on the chain.")
 @regeneration_options
 @statement_options
 def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, signing: Signing) -> None:

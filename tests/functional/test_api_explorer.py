@@ -148,10 +148,10 @@ async def test_image_page_tells_retraction_attestation_and_second_claims() -> No
         await served.node.put(SUBMITTER, payload, header)
         await served.node.seal()
         page = await served.page(f"/image/{first.pixel_hash.hex()}")
-        assert "claimed synthetic, and reproduced" in page
+        assert "claimed synthetic, and attested" in page
         assert "All registrations of this image" in page
         own = await served.page(f"/image/{told.pictures[2].pixel_hash.hex()}")
-        assert "reproduced" not in own.split("</h1>", maxsplit=1)[0].split("<h1>")[1]
+        assert "attested" not in own.split("</h1>", maxsplit=1)[0].split("<h1>")[1]
         assert "its own author, which proves nothing" in own
         assert "attested by its own author" in (await _audit(served, told.pictures[2].data))[1]
         assert "by 1 auditor" in (await _audit(served, first.data))[1]

@@ -173,7 +173,7 @@ def test_sample_is_counted_and_proves_no_batch(node, capsys, monkeypatch):
     first = sample()
     assert any(sample() != first for _ in range(10))
     assert 1 <= output(capsys, "audit", "batch/images", "--out", "a.csv")["tried"] < 12
-    assert "12 registered, 12 present, 12 reproduced" in said(capsys, "audit", BATCH, "--regenerate")
+    assert "12 registered, 12 present, 12 regenerated" in said(capsys, "audit", BATCH, "--regenerate")
 
 
 def test_folder_audit_names_each_bad_image(node, capsys):
@@ -301,9 +301,9 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keepe
     assert "is not on this node's chain" in said(capsys, "audit", BATCH, code=1)
     said(capsys, "submit", "--batch", BATCH, "--key", "sam", "--wait", 1)
     text = said(capsys, "audit", BATCH, "--regenerate", *generator)
-    assert "5 reproduced" in text
+    assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
-    assert "5 present, 0 reproduced" in said(capsys, "audit", "unnamed")
+    assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed")
     for name in ("images/00000004.png", "metadata.jsonl"):
         Path("unnamed", name).unlink()
     Path("unnamed/records.bin").write_bytes((BATCH / "records.bin").read_bytes()[:-70])

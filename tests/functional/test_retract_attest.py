@@ -131,7 +131,7 @@ def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None
     folder = str(faces["images"])
     assert run(["audit", folder, "--regenerate"]) == 0
-    assert all("reproduced on this machine" in line for line in report(capsys).splitlines())
+    assert all("regenerated on this machine" in line for line in report(capsys).splitlines())
 
 
 def test_faces_of_a_generator_that_an_earlier_release_embedded_are_rendered_again(

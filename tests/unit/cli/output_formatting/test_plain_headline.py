@@ -11,7 +11,7 @@ from facechain.consensus.audit.combine_registrations import Result, registration
     [
         ({}, "registered as AI-generated"),
         ({"has_replaced_faces": True}, "registered as a photograph with replaced faces"),
-        ({"is_reproduced": True}, "registered as AI-generated and reproduced by an attesting auditor"),
+        ({"is_reproduced": True}, "registered as AI-generated and attested by another key"),
         ({"is_recoded": True}, "registered as AI-generated; same pixels, but the file was re-encoded"),
     ],
 )
