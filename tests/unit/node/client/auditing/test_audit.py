@@ -307,7 +307,7 @@ def test_the_story_is_told_whole(node: ApiThread) -> None:
         "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: wrong file\n"
         in page
     )
-    assert "attested by its own author, which proves nothing" in page
+    assert "attested by its own author, which proves nothing" in " ".join(page.split())
     for text in ("no differential privacy", "faces", "a model (steps 9)", "wrong file", "none covers it yet"):
         assert text in page
     put(node, Attestation(batch=batch.batch, record=2, pixel_hash=picture.pixel_hash, note=""), ADMIN)
@@ -315,7 +315,7 @@ def test_the_story_is_told_whole(node: ApiThread) -> None:
     content = audit_json(found)["claims"][0]["story"]
     assert (content["attested_by"], content["attested_by_own_author"]) == ([ADMIN.public.hex()], True)
     page = "\n".join(audit_lines(found))
-    assert f"attested by {ADMIN.public.hex()}, its own author, which proves nothing" in page
+    assert f"attested by {ADMIN.public.hex()}, its own author, which proves nothing" in " ".join(page.split())
     put(node, Retract(target=batch.batch, record=None, reason="all"))
     put(
         node,
