@@ -22,8 +22,12 @@ def data_set_lines(entries: Iterable[ListedDataSet], *, with_links: bool) -> Ite
         yield from wrapped(f"{entry.short_id}  {mark}{title}")
         for name, value in _facts(entry):
             yield from wrapped(f"  {name:<10}  {' '.join(value.split())}")
-        if with_links:
+        if with_links or _is_repeated(entry):
             yield f"  {'link':<10}  {entry.link}"
+
+
+def _is_repeated(entry: ListedDataSet) -> bool:
+    return len(entry.parts) > 1 and entry.id in entry.parts
 
 
 def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
@@ -42,8 +46,8 @@ def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
         yield "note", f"withdrawn or erased: {entry.removed_images:,} of {entry.images:,} images"
     if entry.pruned:
         yield "note", "this node has pruned its records; fetch it from another node"
-    if len(entry.parts) > 1 and entry.id in entry.parts:
+    if _is_repeated(entry):
         yield (
             "note",
-            "these images were registered before, so this id fetches only part 1; --json has all parts",
+            "these images were registered before, so this id fetches only part 1; the link fetches all",
         )

@@ -28,7 +28,7 @@ class BatchLink:
     node: str
     """The URL of a node's API."""
     batch: bytes
-    """The id of the batch's only part, or else that of its group."""
+    """The id of the batch's group, or of any of its parts. Both mean the whole batch."""
     network: bytes | None
     """The network's id. An address that was copied from a browser may lack it."""
 

@@ -186,6 +186,7 @@ def data_set_view(
         "download_bytes": reader.download_bytes(published) if published else None,
         "preview": data.preview(),
         "is_whole": is_whole,
+        "lacks_parts": max(len(ids), 1) < header.part_count,
         "parts": [part.id.hex() for _, part in found],
         "model": stage_summary(snapshot, header.model),
         "terms": reader.terms(header),

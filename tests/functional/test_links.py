@@ -80,6 +80,25 @@ def test_a_link_to_a_batch_in_several_parts_gives_all(capsys):
         assert run(["audit", "test-people"]) == 0
 
 
+def test_the_link_of_a_batch_that_was_private_before_leads_to_the_public_one(capsys):
+    with network(params={"max_statement_bytes": 4_096}) as host:
+        folder = images(Path("faces"), 66)
+        with NodeClient(host.url, token=host.token, data_dir=Path("author")) as node:
+            node.submit(folder, key=SUBMITTER, wait=1, private=True)
+            link = node.submit(folder, key=SUBMITTER, wait=1).link
+        assert fetch(capsys, link, "--out", "public")["images"] == 66
+        assert run(["audit", "public", link]) == 0
+        assert report(capsys).count("a batch of 66 images") == 2
+
+
+def test_a_link_to_one_part_gives_the_whole_batch(capsys):
+    with network(params={"max_statement_bytes": 4_096}) as host:
+        link = publish(host, count=40)
+        fetch(capsys, link)
+        last = json.loads(Path("test-people/registration.json").read_text())["parts"][-1]
+        assert fetch(capsys, replace(link, batch=bytes.fromhex(last)))["kept"] == 40
+
+
 def test_a_network_that_the_user_trusts_is_not_called_the_links(host, capsys):
     link = publish(host)
     fetch(capsys, link)

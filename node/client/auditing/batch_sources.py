@@ -23,7 +23,7 @@ from ..base.node_requests import COMMAND_PATIENCE_SECONDS
 from ..base.node_url import API_VARIABLE, base_url
 from ..submitting.outbox import Outbox
 from .fetched_batches import BatchSource, FetchedBatches
-from .registered_batch import find_batch, read_registered_batch
+from .registered_batch import find_batch, read_registered_batch, read_with_other_parts
 from .trust_store import TrustStore, trust_store
 
 if TYPE_CHECKING:
@@ -148,7 +148,9 @@ class BatchSources:
         source = await self.find(given)
         async with self.connect(source) as client:
             trusted, keeper = source.network, self.keeper(source)
-            if isinstance(given, BatchLink) or trusted != self.trusted:
+            if isinstance(given, BatchLink):
+                batch = await read_with_other_parts(client, source.batch, trusted=trusted, keeper=keeper)
+            elif trusted != self.trusted:
                 batch = await read_registered_batch(client, source.batch, trusted=trusted, keeper=keeper)
             else:
                 batch = await find_batch(

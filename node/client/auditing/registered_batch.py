@@ -101,6 +101,15 @@ async def read_registered_batch(
     return found
 
 
+async def read_with_other_parts(
+    client: NodeApi, batch: bytes, *, trusted: bytes | None, keeper: TrustStore | None
+) -> RegisteredBatch:
+    """Read what the page of an id shows: the whole batch, or one part alone if the others are not on the chain."""
+    with suppress(NotFoundError):
+        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
+    return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
+
+
 async def portable_evidence(client: NodeApi, batch: RegisteredBatch) -> BatchEvidence:
     """Return evidence of a verified batch that leads to a checkpoint, so that others need only the genesis file.
 

@@ -17,6 +17,7 @@ from ....consensus.audit.judgement import UNVOUCHED_TEXT
 from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
+from ....media.dataset.link import BatchLink
 from ....media.dataset.people import PERSON, PERSON_ID
 from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
@@ -29,7 +30,7 @@ from ..auditing.batch_labels import ChainLabels
 from ..auditing.batch_member_audit import is_proven_gone
 from ..auditing.batch_proof_files import ProofReader
 from ..auditing.fetched_batches import FetchedBatches
-from ..auditing.registered_batch import portable_evidence, read_registered_batch
+from ..auditing.registered_batch import portable_evidence, read_registered_batch, read_with_other_parts
 from ..auditing.trust_store import read_network, trust_store
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
@@ -42,7 +43,6 @@ from .results import FetchedBatch
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ....media.dataset.link import BatchLink
     from ....media.dataset.published_labels import PublishedLabels
     from ..auditing.batch_sources import BatchSources
     from ..auditing.trust_store import TrustStore
@@ -76,7 +76,13 @@ async def fetch_and_remember(
     source = await sources.find(batch)
     async with sources.connect(source) as client:
         found = await fetch_batch(
-            client, source.batch, folder, keeper=sources.keeper(source), count=count, on_progress=on_progress
+            client,
+            source.batch,
+            folder,
+            keeper=sources.keeper(source),
+            is_link=isinstance(batch, BatchLink),
+            count=count,
+            on_progress=on_progress,
         )
     try:
         await in_thread(FetchedBatches(sources.data_dir.fetched).remember, replace(source, batch=found.batch))
@@ -94,10 +100,12 @@ async def fetch_batch(
     keeper: TrustStore | None,
     on_progress: Progress,
     count: int | None = None,
+    is_link: bool = False,
 ) -> FetchedBatch:
     """Fetch a batch into `folder`; see `AsyncNodeClient.fetch`. `keeper` is the store of the trusted network."""
     trusted = None if keeper is None else keeper.network_id
-    batch = await read_registered_batch(client, batch_id, trusted=trusted, keeper=keeper)
+    read = read_with_other_parts if is_link else read_registered_batch
+    batch = await read(client, batch_id, trusted=trusted, keeper=keeper)
     _check_available(batch)
     folder = await in_thread(default_folder, batch) if folder is None else Path(folder)
     return await _fill(folder, batch, client, keeper, count=count, on_progress=on_progress)

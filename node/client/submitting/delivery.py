@@ -76,10 +76,7 @@ SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequenc
 KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""
 
-OLDER_GROUP: Final = (
-    "the batch's id and link lead to an earlier registration of the same images. To fetch or audit this one, "
-    "name each of its parts: {parts}"
-)
+OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the same images, so fetch or audit this one by its link"
 
 RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
@@ -180,10 +177,11 @@ class BatchDelivery:
         if batch is None or not self.draft.path:  # nobody reads a marking client's receipts
             return
         with suppress(ClientError):
-            self._link = str(await batch_link(self._client, batch))
             oldest = () if batch in own else await registered_parts(self._client, batch)
             if oldest and oldest != own:
-                self._warnings.append(OLDER_GROUP.format(parts=", ".join(part.hex() for part in own)))
+                self._warnings.append(OLDER_GROUP)
+                batch = own[0]
+            self._link = str(await batch_link(self._client, batch))
         if self.draft.title is not None:
             self._author_name = await author_name(self._client, self._registered_by)
 
