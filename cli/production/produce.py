@@ -470,7 +470,7 @@ def _open_producer(
     )
     description = _describe(making, source, out, store_url=store.url, has_watermarks=watermarks is not None)
     if asked.no_objects:
-        schedule.check_without_upload(description)
+        schedule.check_without_upload(description, is_encrypted=asked.encrypt)
     marking = (
         _marker(making.mark_signer, source, data_dir, key, watermarks) if making.is_marked else nullcontext()
     )

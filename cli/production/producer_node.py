@@ -73,10 +73,15 @@ class Schedule:
 
         return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
 
-    def check_without_upload(self, description: BatchDescription) -> None:
-        """Refuse `--no-objects` if `--keep` would then delete the only copy of public batches."""
+    def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
+        """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""
         from ...gan.batch.only_copy import loss_of_planned
 
+        if self.keep is not None and is_encrypted:
+            raise UsageError(
+                "with --no-objects, --keep would delete encrypted batches before any viewer can get them",
+                advice="leave out --no-objects or --keep",
+            )
         if self.keep is not None and (loss := loss_of_planned(description)):
             raise UsageError(
                 f"with --no-objects, --keep would delete the only copy of public batches: {loss} cannot be "
@@ -196,6 +201,7 @@ def run_rounds(
         node = replace(
             node,
             check_model=partial(check_model, producer, target, deliver.submitter.key.public),
+            uploads=deliver.submitter.options.get("upload", True),
             kept_back=partial(kept_back_batches, outbox),
             on_deleted=partial(ask_node, target.api, target.data_dir, pruner.prune),
         )

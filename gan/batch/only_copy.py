@@ -29,6 +29,7 @@ def loss_of_planned(description: BatchDescription) -> str | None:
         return None
     return _loss(
         is_portraits=description.generator_sha256 == PORTRAITS_SHA256.hex(),
+        names_other_model=options.model_statement is not None,
         is_marked="--mark" in description.additions,
         has_labels=options.publish_labels and "--expression" in description.additions,
     )
@@ -42,6 +43,7 @@ def loss_of_folder(folder: Path) -> tuple[bytes, str] | None:
         image = next((folder / IMAGES).glob("[0-9]*.png")).read_bytes()
         loss = _loss(
             is_portraits=details.get("checkpoint_sha256") == PORTRAITS_SHA256.hex(),
+            names_other_model=all(stage["label"] != batch["model"] for stage in batch["stages"]),
             is_marked=any(chunk.name == b"caBX" for chunk in png_chunks(image)),
             has_labels=(folder / PUBLISHED_LABELS_FILE).exists(),
         )
@@ -50,9 +52,11 @@ def loss_of_folder(folder: Path) -> tuple[bytes, str] | None:
     return None
 
 
-def _loss(*, is_portraits: bool, is_marked: bool, has_labels: bool) -> str | None:
+def _loss(*, is_portraits: bool, names_other_model: bool, is_marked: bool, has_labels: bool) -> str | None:
     if not is_portraits:
         return "the images of a generator other than portraits"
+    if names_other_model:  # others find the generator through that stage alone
+        return "images under --model-statement, which need not name the generator,"
     if is_marked:
         return "the Content Credentials of --mark"
     return "the labels of --publish-labels" if has_labels else None

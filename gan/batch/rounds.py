@@ -15,7 +15,7 @@ import gc
 import re
 import shutil
 import time
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -124,6 +124,14 @@ class RoundsFolder:
     def save_generator(self, digest: str | None) -> None:
         self._save(generator_sha256=digest)
 
+    def only_copies(self) -> list[str]:
+        """Return the names of the rounds that were delivered without files and cannot be regenerated."""
+        names = (read_document(self.path / STATE_FILE) or {}).get("only_copies")
+        return list(map(str, names)) if isinstance(names, list) else []
+
+    def note_only_copy(self, folder: Path) -> None:
+        self._save(only_copies=sorted({*self.only_copies(), folder.name}))
+
     def _save(self, **changes: object) -> None:
         content = canonical_json(
             {**(read_document(self.path / STATE_FILE) or {}), "format": FORMAT, **changes}
@@ -183,8 +191,10 @@ class ProducerNode(Generic[ReceiptT]):
     """The number of the last round. Those of earlier runs count, so that a restart does not raise the limit."""
     keep: int | None = None
     """How many delivered batches to keep, or None for all."""
-    kept_back: Callable[[], Container[bytes]] = frozenset
-    """Returns the manifest hashes of the public batches that were delivered without their files."""
+    uploads: bool = True
+    """Whether `deliver` sends the files."""
+    kept_back: Callable[[], Mapping[bytes, bool]] = dict
+    """Says for the public batches that the outbox knows, by manifest hash, whether their files were never sent."""
     on_deleted: Callable[[], object] = lambda: None
     """Called whenever `keep` has been applied."""
     passing_errors: tuple[type[Exception], ...] = ()
@@ -219,6 +229,8 @@ class ProducerNode(Generic[ReceiptT]):
         began = self.clock()
         self._patiently(partial(self._make, out))
         if self.deliver is not None:
+            if not self.uploads and loss_of_folder(out):  # a later run may have another outbox
+                self._patiently(partial(self.folder.note_only_copy, out))
             try:
                 receipt = self._patiently(partial(self.deliver, out))
             except FileRejected as error:
@@ -273,9 +285,10 @@ class ProducerNode(Generic[ReceiptT]):
             )
             self.on_deleted()
 
-    def _is_only_copy(self, kept_back: Callable[[], Container[bytes]], folder: Path) -> bool:
+    def _is_only_copy(self, kept_back: Callable[[], Mapping[bytes, bool]], folder: Path) -> bool:
         """Return whether a run with other options made a batch that no node has, and that cannot be regenerated."""
-        if folder not in self._spared and (loss := loss_of_folder(folder)) and loss[0] in kept_back():
+        loss = None if folder in self._spared else loss_of_folder(folder)
+        if loss and kept_back().get(loss[0], folder.name in self.folder.only_copies()):
             self._spared.add(folder)
             self.producer.on_message(
                 f"warning: --keep leaves {folder}, which was not uploaded: {loss[1]} cannot be regenerated exactly. "

@@ -314,6 +314,20 @@ def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):
     assert folders() == []
 
 
+def test_keep_spares_the_only_copy_after_the_outbox_was_lost(produce, data_dir):
+    produce("--batches", "1", "--no-objects")
+    (data_dir / "outbox").rename("lost")
+    produce("--batches", "2", "--keep", "0")
+    assert folders() == ["batch-000001"]
+
+
+@pytest.mark.parametrize("options", [("--encrypt",), ("--model-statement", "ab" * 32)])
+def test_keep_refuses_portraits_that_nobody_else_could_get(capsys, options):
+    command = ("produce", *COMMAND[3:], "--generator", "portraits", "--batches", "1", "--keep", "0")
+    assert run([*command, "--no-objects", *options]) == 3
+    assert "--keep would delete" in capsys.readouterr().err
+
+
 def test_deleted_portraits_without_files_are_fetched_by_the_logged_id(capsys, tmp_path):
     command = ("produce", *COMMAND[3:], "--keep", "0", "--no-objects", "--title", "Hourly")
     assert run([*command, "--batches", "1", "--variety", "low", "--mark"]) == 3

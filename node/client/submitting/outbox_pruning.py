@@ -82,8 +82,8 @@ class OutboxPruner:
         group.drop()
 
 
-def kept_back_batches(outbox: Outbox) -> set[bytes]:
-    """Return the manifest hashes of the public batches that were only ever submitted without their files."""
+def kept_back_batches(outbox: Outbox) -> dict[bytes, bool]:
+    """Return for each public batch, by its manifest hash, whether it was only ever submitted without its files."""
     kept_back, uploaded = set[bytes](), set[bytes]()
     for group in outbox.groups():
         with suppress(*_DAMAGE):
@@ -93,4 +93,4 @@ def kept_back_batches(outbox: Outbox) -> set[bytes]:
                     objects.get("failed") and not draft.with_objects
                 )
                 (kept_back if lacks_files else uploaded).add(draft.manifest_hash)
-    return kept_back - uploaded
+    return dict.fromkeys(kept_back, True) | dict.fromkeys(uploaded, False)
