@@ -5,6 +5,7 @@ It can withdraw a batch, one of its images, or a provenance stage (a recorded st
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -77,4 +78,4 @@ def _read_target(text: str, signing: Signing) -> WithdrawalTarget:
         return read_target(text)
     batch = signing.ask(lambda client: read_batch_id(client, text)).hex()
     say(f"{text} is batch {batch}")
-    return read_target(batch)
+    return replace(read_target(batch), is_whole_batch=True)

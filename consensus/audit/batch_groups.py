@@ -22,6 +22,8 @@ class GroupMember:
     records_root: bytes
     part_index: int
     part_count: int
+    stages: tuple[bytes, ...] = ()
+    """The ids of its model's and its clustering's stage, which tell one author's registrations apart."""
 
 
 def choose_parts(
@@ -39,7 +41,9 @@ def choose_parts(
             continue
         tried.add(registration)
         chosen = {first.part_index: first}
-        for member in (*(member for member in members if member.author == first.author), *members):
+        own = [member for member in members if member.author == first.author]
+        alike = [member for member in own if part is not None and member.stages == first.stages]
+        for member in (*alike, *own, *members):
             if (member.public, member.part_count) == (first.public, first.part_count):
                 chosen.setdefault(member.part_index, member)
         parts = [chosen[index] for index in sorted(chosen)]

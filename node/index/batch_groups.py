@@ -115,6 +115,7 @@ class GroupIndex:
                 records_root=batch.records_root,
                 part_index=batch.part_index,
                 part_count=batch.part_count,
+                stages=(batch.model, batch.clustering),
             )
             similar = self._groups.setdefault(batch.group.hex()[:PREFIX_DIGITS_MIN], [])
             self._append(similar, (batch.group, member))

@@ -68,7 +68,7 @@ def test_a_link_is_all_that_fetch_and_the_later_audit_need(host, capsys):
         answer = report(capsys)
         assert all(text in answer for text in (ONLY_THE_LINK, "Test people", link.batch.hex()))
         assert run(["verify", "moved", f"{number}.fcproof", "--network", link.network.hex()]) == 0
-    assert run(["audit", link.batch.hex()]) == 0
+    assert [run(["audit", link.batch.hex()[:digits]]) for digits in (12, 64)] == [0, 0]
     with NodeClient() as node:
         assert node.audit_batch(Path("moved")).network_from_link
         assert node.audit_batch(read_link(str(link))).exit_code == 0
@@ -80,15 +80,23 @@ def test_a_link_to_a_batch_in_several_parts_gives_all(capsys):
         assert run(["audit", "test-people"]) == 0
 
 
-def test_the_link_of_a_batch_that_was_private_before_leads_to_the_public_one(capsys):
+@pytest.mark.parametrize("earlier", ["private", "unpublished"])
+def test_the_link_of_a_batch_that_was_kept_back_before_leads_to_the_public_one(
+    capsys, earlier, data_dir, monkeypatch
+):
     with network(params={"max_statement_bytes": 4_096}) as host:
         folder = images(Path("faces"), 66)
         with NodeClient(host.url, token=host.token, data_dir=Path("author")) as node:
-            node.submit(folder, key=SUBMITTER, wait=1, private=True)
+            node.submit(folder, key=SUBMITTER, wait=1, **{earlier: True})
             link = node.submit(folder, key=SUBMITTER, wait=1).link
         assert fetch(capsys, link, "--out", "public")["images"] == 66
         assert run(["audit", "public", link]) == 0
         assert report(capsys).count("a batch of 66 images") == 2
+        monkeypatch.setenv("FACECHAIN_API", host.url)
+        monkeypatch.setenv("FACECHAIN_API_TOKEN", host.token)
+        (listed,) = output(capsys, "list")["data_sets"]
+        withdrawn = output(capsys, "retract", listed["short_id"], "--key", "sam", "--reason", "wrong")
+        assert len(withdrawn["statements"]) == len(listed["parts"]) > 1
 
 
 def test_a_link_to_one_part_gives_the_whole_batch(capsys):

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from ....media.dataset.link import BatchLink
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, RefusedError
+from ..base.hash_parsing import parse_short_id
 from ..base.links import read_batch_id
 from ..base.low_level_client import NodeApi
 from ..base.node_requests import COMMAND_PATIENCE_SECONDS
@@ -47,6 +48,10 @@ class BatchSources:
         """Return the source of the batch that a link, an id or the start of an id names."""
         if isinstance(given, BatchLink):
             return await self._of_link(given)
+        if isinstance(given, str) and not self.is_node_named and (start := parse_short_id(given)):
+            given = (
+                await in_thread(FetchedBatches(self.data_dir.fetched).complete, start, self.trusted) or given
+            )
         batch = await read_batch_id(self.client, given)
         # If the user has a network, an id means a batch there.
         remembered = await self.remembered(batch, self.trusted)

@@ -60,5 +60,10 @@ class FetchedBatches:
         source = BatchSource(batch=batch, node=node, network=network, is_from_link=is_from_link)
         return source if is_known else None
 
+    def complete(self, start: str, network: bytes | None) -> bytes | None:
+        """Return the id of the only fetched batch, of `network` if given, that starts with these hex digits."""
+        paths = list(self._folder.glob(f"{start}*-{'*' if network is None else network.hex()}.json"))
+        return parse_hash(paths[0].name.partition("-")[0]) if len(paths) == 1 else None
+
     def _path(self, batch: bytes, network: bytes) -> Path:
         return self._folder / f"{batch.hex()}-{network.hex()}.json"

@@ -13,12 +13,17 @@ if TYPE_CHECKING:
     from .outbox import Outbox
 
 
-async def registered_parts(client: NodeApi, group: bytes) -> tuple[bytes, ...]:
-    """Return the parts of the oldest registration of a group. Return none for any other id, also that of a part."""
+async def all_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the batch that the id of a group or of a part names, or none for any other id."""
     try:
-        parts = Fields.of("parts", await client.get(f"/v1/batches/{group.hex()}/parts")).hashes("parts")
+        return Fields.of("parts", await client.get(f"/v1/batches/{batch.hex()}/parts")).hashes("parts")
     except NotFoundError:
         return ()
+
+
+async def registered_parts(client: NodeApi, group: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the oldest registration of a group. Return none for any other id, also that of a part."""
+    parts = await all_parts(client, group)
     return () if group in parts else parts
 
 

@@ -21,6 +21,8 @@ class WithdrawalTarget:
     """The statement id or image hash that the user typed. If the user named an image file, the hash of that file."""
     pixel_hash: bytes | None = None
     is_file: bool = False
+    is_whole_batch: bool = False
+    """Whether the id of a first part means all parts, as it does in a list of data sets."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
