@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from ...media.dataset.link import is_web_address
-from ...node.client.base.errors import NotFoundError
+from ...node.client.base.errors import NotFoundError, UnreachableError
 from ...node.client.base.hash_parsing import parse_short_id
 from ..common.audit_one_image import network_and_trust_store
 from ..common.hexadecimal import hash_unless_file
@@ -48,6 +48,8 @@ _CHECKSUM_LINE: Final = re.compile(
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
 IDS_MAX: Final = 256
 """In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
+CUT_HASH_DIGITS: Final = 32
+"""So many digits are more likely a wrong hash than a typed id, which is a usage error also when no node answers."""
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
 """The size limit of a list of images to audit that is read from standard input. It allows two million hashes."""
@@ -207,6 +209,7 @@ class AuditRun:
         from ...node.client.base.links import read_link
 
         given = read_link(subject) if is_web_address(subject) else subject
+        is_cut_hash = len(parse_short_id(subject) or "") >= CUT_HASH_DIGITS
         # A whole id gets a line for each image, as in earlier releases.
         on_image = output.add if output.has_lines or hash_unless_file(subject) else None
         try:
@@ -221,12 +224,12 @@ class AuditRun:
                 return None
             error.exit_code = ExitCode.UNVOUCHED
             raise
-        except NotFoundError as error:
-            if is_web_address(subject):
+        except (NotFoundError, UnreachableError) as error:
+            if is_web_address(subject) or (isinstance(error, UnreachableError) and not is_cut_hash):
                 raise
             if is_alone and parse_short_id(subject):  # a cut hash must not look like an unregistered image
                 what = f"{subject!r} is neither an existing file nor a hash of 64 hex digits"
-                raise UsageError(f"{what}, and {error.message}", advice=error.advice) from error
+                raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
             return None
         output.add_batch(found)
         return found

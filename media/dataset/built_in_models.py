@@ -23,8 +23,6 @@ class ModelFacts:
     privacy: str
     file_bytes: int | None = None
     """The usual size of one image file."""
-    card: str = ""
-    """The path of the model's card in the package."""
     figures: tuple[tuple[str, str], ...] = ()
     """What the card measures, each with its result."""
 
@@ -60,7 +58,6 @@ PORTRAITS: Final = ModelFacts(
     ),
     privacy=_PRIVACY,
     file_bytes=25_000,
-    card="gan/assets/portraits/MODEL_CARD.md",
     figures=(
         ("Fréchet distance to real faces in DINOv2, at normal variety (other real faces: 97)", "353"),
         ("Images whose nearest neighbour shows the same person, among 250 people of normal variety", "97.0%"),
@@ -89,7 +86,6 @@ CELEBA: Final = ModelFacts(
     ),
     limits=("The faces have 32x32 pixels.",),
     privacy=_PRIVACY,
-    card="gan/assets/MODEL_CARD.md",
 )
 VARIETIES: Final = {
     "low": "The faces have fewer flaws than at normal variety, and are more alike.",

@@ -206,9 +206,9 @@ async def test_only_the_built_in_weights_get_the_figures_of_their_card():
             assert ("87.6%" in page) is (not how)
 
 
-@pytest.mark.parametrize("facts", [PORTRAITS, CELEBA])
-def test_figures_of_a_built_in_model_are_in_its_card(facts):
-    card = (Path(__file__).parents[2] / facts.card).read_text(encoding="utf-8")
+@pytest.mark.parametrize("facts, folder", [(PORTRAITS, "gan/assets/portraits"), (CELEBA, "gan/assets")])
+def test_figures_of_a_built_in_model_are_in_its_card(facts, folder):
+    card = (Path(__file__).parents[2] / folder / "MODEL_CARD.md").read_text(encoding="utf-8")
     assert [result for _, result in facts.figures if result not in card] == []
 
 

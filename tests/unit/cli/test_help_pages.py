@@ -55,6 +55,8 @@ def test_help_shows_each_option_once_and_in_plain_words(name: str) -> None:
 def test_short_help_fits_one_screen_and_has_the_required_options(name, capsys, monkeypatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     for context in contexts(load(COMMANDS[name])):
+        # click caches this option, and other tests run a command without the group that adds -h.
+        monkeypatch.setattr(context.command, "_help_option", None)
         assert run([name, *context.command_path.split()[2:], "-h"]) == 0
         page = capsys.readouterr().out
         assert len(page.splitlines()) <= 50, context.command_path

@@ -90,6 +90,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_sign_command = "sign --label 'my key'"
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
+        public_url = "https://faces.example/"
         detector_certificate = "/chain.pem"
         detector_certificate_key = "/key.pem"
         allow = ["10.0.0.0/8"]
@@ -138,6 +139,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_sign_command="sign --label 'my key'",
         mark_time_stamp="https://tsa.example/stamp",
         detector_url="https://node.example",
+        public_url="https://faces.example",
         detector_certificate=Path("/chain.pem"),
         detector_certificate_key=Path("/key.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
