@@ -21,6 +21,7 @@ from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.enums_and_permissions import PERMISSIONS
 from ...consensus.params import Params
+from ...consensus.payloads import RoleApproval
 from ...consensus.state_transition import CheckedStatement
 from ...consensus.statement import Statement
 from ...consensus.validation import check_statement
@@ -431,6 +432,10 @@ class Mempool:
         mempool, or else for a limited number of blocks.
         """
         entry = queue.entries[0]
+        payload = entry.checked.payload
+        if isinstance(payload, RoleApproval) and tip.state.proposal(payload.proposal) is not None:
+            # The proposal is decided or void. Waiting would only hold up the administrator's checkpoint votes.
+            return self._drop_from(queue, 0, tip, error.code, error.message)
         if error.code in DEPENDENCY_CODES and any(item in self._by_id for item in references(entry.checked)):
             return ()
         if error.code in DEPENDENCY_CODES:

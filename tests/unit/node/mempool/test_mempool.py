@@ -205,15 +205,28 @@ def test_expiry_takes_what_follows_along(ledger: Ledger, pool: Mempool) -> None:
     assert pool.leaves() == (kept.leaf,)
 
 
-def test_an_approval_that_came_too_late_is_dropped_after_a_while() -> None:
+def test_an_approval_that_came_too_late_is_dropped_at_once() -> None:
     admins = (ADMIN, ledger_key(3), ledger_key(4))
     ledger = Ledger(admins=admins, params=replace(SMALL, quorum=2))
-    pool = Mempool(ledger.params, ledger.network_id, MempoolLimits(stalled_blocks=2))
+    pool = Mempool(ledger.params, ledger.network_id)
     proposal = ledger.proposal(ADMIN, 0, subject=STRANGER, role=Role.SUBMITTER)
     move(pool, ledger, (ledger.mine(proposal),))
     late = ledger.approval(admins[1], 0, proposal)
     fill(pool, ledger, late)
-    assert move(pool, ledger, (ledger.mine(ledger.approval(admins[2], 0, proposal)),)) == ()
+    (drop,) = move(pool, ledger, (ledger.mine(ledger.approval(admins[2], 0, proposal)),))
+    assert (drop.id, drop.code) == (late.id, "unknown-proposal")
+    assert pool.next_sequence(admins[1].public, ledger.tip()) == 0
+
+
+def test_an_approval_whose_proposal_is_missing_is_dropped_after_a_while() -> None:
+    admins = (ADMIN, ledger_key(3))
+    ledger = Ledger(admins=admins, params=replace(SMALL, quorum=2))
+    pool = limited(ledger, stalled_blocks=2)
+    proposal = ledger.proposal(ADMIN, 0, subject=STRANGER, role=Role.SUBMITTER)
+    late = ledger.approval(admins[1], 0, proposal)
+    fill(pool, ledger, proposal, late)
+    rival = ledger.proposal(ADMIN, 0, subject=A, role=Role.SUBMITTER)
+    assert [drop.id for drop in move(pool, ledger, (ledger.mine(rival),))] == [proposal.id]
     assert pool.select(ledger.tip()) == ()
     assert move(pool, ledger, (ledger.mine(),)) == ()
     (drop,) = move(pool, ledger, (ledger.mine(),))
