@@ -1,11 +1,18 @@
 """Lets commands that run for long end in order after SIGINT or SIGTERM."""
 
+import os
 import signal
+import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from typing import Final
 
 from ..errors import ExitCode
 from .output import say
+
+REPEAT_SECONDS: Final = 0.1
+"""The time after which a stop signal is sent again if Python ignored it."""
 
 
 @contextmanager
@@ -35,6 +42,16 @@ def until_stopped() -> Iterator[None]:
     def interrupt(*_: object) -> None:
         signal.raise_signal(signal.SIGINT)  # asyncio handles that one, and cancels its task in order
 
+    def repeat_if_ignored(ignored: "sys.UnraisableHookArgs") -> None:
+        """Python ignores exceptions in finalisers and in this hook, so another thread must repeat the signal."""
+        if not isinstance(ignored.exc_value, KeyboardInterrupt):
+            report_ignored(ignored)
+            return
+        repeats.append(threading.Timer(REPEAT_SECONDS, os.kill, (os.getpid(), signal.SIGINT)))
+        repeats[-1].start()
+
+    repeats: list[threading.Timer] = []
+    report_ignored, sys.unraisablehook = sys.unraisablehook, repeat_if_ignored
     before = {
         signal.SIGINT: signal.signal(signal.SIGINT, signal.default_int_handler),
         signal.SIGTERM: signal.signal(signal.SIGTERM, interrupt),
@@ -43,6 +60,9 @@ def until_stopped() -> Iterator[None]:
         with suppress(KeyboardInterrupt):
             yield
     finally:
+        sys.unraisablehook = report_ignored
+        for repeat in repeats:
+            repeat.cancel()
         for number, handler in before.items():
             signal.signal(number, handler)
 
