@@ -66,7 +66,7 @@ PORTRAITS: Final = ModelFacts(
             "0.53%",
         ),
         ("Accuracy on LFW of a recogniser that learned from 16,000 portraits of high variety", "87.6%"),
-        ("Images that closely match one of 6,774 real faces, about a third of those behind it", "0 of 1,000"),
+        ("Images that closely match one of the 19,316 real faces behind it", "0 of 2,000"),
         (
             "AUC of three membership attacks on its last training run, which is no better than guessing",
             "0.48 to 0.51",
