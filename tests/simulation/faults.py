@@ -39,6 +39,7 @@ class Faults:
     def __init__(self, world: World) -> None:
         self._world = world
         self._cuts: list[Cut] = []
+        self._filled_at: dict[str, float] = {}
         self._table: tuple[tuple[int, Callable[[], None]], ...] = (
             (4, self.partition),
             (3, self.isolate),
@@ -205,6 +206,7 @@ class Faults:
         seconds = self._world.events.random.choice((5, 30, 120)) * self._world.events.random.uniform(0.5, 1.5)
         self._world.events.note("full", node.name, f"{seconds:.1f}")
         node.disk_is_full, node.refused_since = True, None
+        self._filled_at[node.name] = self._world.events.now
         self._world.events.after(seconds, partial(self._make_room, node))
 
     def _make_room(self, node: SimNode) -> None:
@@ -218,10 +220,10 @@ class Faults:
             RECOVERY_SECONDS, partial(self._judge_recovery, node, node.life, self._world.events.now)
         )
 
-    @staticmethod
-    def _judge_recovery(node: SimNode, life: int, since: float) -> None:
+    def _judge_recovery(self, node: SimNode, life: int, since: float) -> None:
         undisturbed = node.life == life and node.up and not node.frozen and node.disturbed < since
-        if undisturbed and not node.disk_is_full and node.node.store_trouble() is not None:
+        had_room_throughout = self._filled_at[node.name] < since
+        if undisturbed and had_room_throughout and node.node.store_trouble() is not None:
             raise Violation(
                 f"{node.name} still takes nothing {RECOVERY_SECONDS:g} s after its disk had room again"
             )
