@@ -161,6 +161,7 @@ class Node:
         self.runner.moved.subscribe(self._on_update)
         self.runner.moved.subscribe(self.reorgs.on_update)
         self.runner.blocks_taken.subscribe(self.reorgs.look)
+        chain.checkpoint_located.subscribe(self.reorgs.look)
         self.runner.blocks_taken.subscribe(self.version_watch.on_blocks)
         self.runner.trouble_changed.subscribe(self._on_trouble)
         self.reorgs.look()

@@ -43,6 +43,7 @@ from .chain_state_queries import ChainReading
 from .checkpoint_votes import CheckpointVotes
 from .evicted_headers import ChainworkMark, EvictedHeaderReader, HeaderEviction
 from .header_load import load_headers
+from .listeners import Listeners
 from .net_tip_change import UpdateAccumulator
 from .pending_blocks import PendingBlocks
 from .producer_eligibility import check_producer_eligible, find_unauthorized_headers
@@ -131,6 +132,8 @@ class ChainState(ChainReading):
         self.clock_watch = ClockWatch(genesis.params)
         self.votes = CheckpointVotes(self.params.quorum, self.network_id)
         self._switch = CheckpointSwitch(self.tree, policy.max_reorg)
+        self.checkpoint_located: Listeners[[]] = Listeners("handling the header of a checkpoint")
+        """Notified when a checkpoint's header arrives after its votes. If its branch is refused, no block follows."""
         self.checkpoint_height = 0
         """Height of the highest block that this node has ever accepted as final. It never undoes that block."""
         self.refused_by_operator = frozenset[bytes]()
@@ -272,6 +275,8 @@ class ChainState(ChainReading):
         self.waiting.add_header(sealed)
         if len(self.waiting.headers) > self.headers_limit:
             self._forget_headers(node)
+        if self.votes.final == (node.height, node.hash):
+            self.checkpoint_located.tell()
         return node
 
     def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:

@@ -116,7 +116,7 @@ class ReorgWatch:
             )
 
     def look(self) -> None:
-        """Raise an alarm for each new, better branch that this node refuses to follow. Call it after adding blocks."""
+        """Raise an alarm for each new, better branch that this node refuses to follow."""
         present = {self._first_above_fork(node): node for node in self._chain.refused_candidates()}
         fresh = [(first, node) for first, node in present.items() if first.hash not in self._forks]
         self._forks = {first.hash for first in present}

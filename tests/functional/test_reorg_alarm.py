@@ -8,12 +8,13 @@ from typing import Any
 import pytest
 
 from facechain.consensus.block import Block
+from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.base.events import Event, Subscription
 from facechain.node.api.handlers.event_stream import event_view
 from facechain.node.chain.active_chain import ChainPolicy
 from facechain.node.chain.reorg_watch import ReorgAlarm
 from support.api import Served, serve
-from support.chain import make_genesis
+from support.chain import ADMIN, ChainBuilder, make_genesis
 from support.live import live_node
 from support.long_chain import LongChain
 
@@ -145,3 +146,21 @@ async def test_a_whole_node_watches_from_its_start(tmp_path: Path, caplog: pytes
     assert len([record for record in caplog.records if record.levelname == "CRITICAL"]) == 2
     async with live_node(tmp_path, genesis) as live:
         assert live.tip == longest[-1].hash, "the new start allows it: max_reorg is 1,000 again"
+
+
+@pytest.mark.parametrize("order", [("votes", "header"), ("header", "votes")])
+async def test_refused_checkpoint_raises_the_alarm_without_a_further_block(tmp_path, order):
+    genesis = make_genesis(time_ms=1_700_000_000_000)
+    kept, (final,) = branches(LongChain(genesis), 3, 1)
+    vote = ChainBuilder(genesis).statement(ADMIN, Checkpoint(height=1, block_hash=final.hash))
+    async with live_node(tmp_path, genesis, max_reorg=2) as live:
+        node = live.node
+        await node.runner.add_blocks(kept, nobody)
+        for arrival in order:
+            assert node.reorgs.alarm is None
+            if arrival == "votes":
+                await node.runner.take_votes([vote])
+            else:
+                node.chain.accept_header(final.sealed, now_ms=final.header.time_ms)
+        assert (node.reorgs.alarm.reason, node.reorgs.alarm.right) == ("refused-fork", final.hash)
+        assert live.tip == kept[-1].hash
