@@ -214,9 +214,9 @@ def _header(card: DataCard, table: TableSummary) -> Iterator[str]:
 
 
 def _unknown_suffixes(card: DataCard) -> Iterator[str]:
-    if unknown := [suffix for suffix in card.suffixes if suffix in _NOT_LOADED]:
+    if unknown := [suffix[1:].upper() for suffix in card.suffixes if suffix in _NOT_LOADED]:
         yield (
-            f"\n**`datasets` cannot load the images that end in {' or '.join(unknown)}.** "
+            f"\n**`datasets` cannot load the {' and '.join(unknown)} images.** "
             f"Open the files that `{FILE_NAME}` names in `{METADATA_FILE}` with Pillow instead."
         )
 

@@ -112,6 +112,6 @@ def test_card_says_which_images_datasets_cannot_load_and_keeps_a_column_text():
     write_metadata(Path(), [{"file_name": "images/0.avif", "# big": 1}])
     write_card(Path(), replace(OTHERS, suffixes=(".avif", ".png"), columns={"# big": "theirs."}))
     card = Path("README.md").read_text()
-    assert "cannot load the images that end in .avif." in card
+    assert "cannot load the AVIF images." in card
     assert "- \\# big: theirs." in card
     assert "What is behind the faces" not in card
