@@ -23,12 +23,11 @@ from .similarity import (
     Embeddings,
     Floats,
     Numbers,
-    allowed_matches,
     count_pairs,
     nearest,
+    robust_threshold,
     slices,
     spread,
-    stranger_threshold,
     true_matches,
     unit_rows,
 )
@@ -120,9 +119,9 @@ class RealPeople:
 
 
 def _measure(faces: Embeddings, rate: float) -> Threshold:
-    value, (same, different) = stranger_threshold(faces, rate), count_pairs(faces.people)
+    (value, matches), (same, different) = robust_threshold(faces, rate), count_pairs(faces.people)
     return Threshold(
         value=value,
-        different_people=Share(matches=allowed_matches(different, rate), total=different),
+        different_people=Share(matches=matches, total=different),
         same_person=Share(matches=true_matches(faces, value), total=same),
     )

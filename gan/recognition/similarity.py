@@ -24,6 +24,8 @@ THRESHOLD_FACES_MAX: Final = 14_000
 """Most faces on whose pairs a threshold is measured. They make 100 million pairs."""
 MARGIN_DEVIATIONS: Final = 1.28
 """Keeps the false-match rate of new pairs below the requested one for nine of ten data sets."""
+TAIL_RANKS: Final = (30, 300)
+"""The ranks, among the closest pairs of strangers, from whose similarities a rarer one is estimated."""
 NOBODY: Final = -1
 
 
@@ -124,7 +126,29 @@ def allowed_matches(pairs: int, rate: float) -> int:
 
 def stranger_threshold(faces: Embeddings, rate: float) -> float:
     """Return the similarity that as many pairs of different people reach as `allowed_matches` permits."""
-    kept, highest = allowed_matches(count_pairs(faces.people)[1], rate), np.empty(0, np.float32)
+    return float(_closest_strangers(faces, allowed_matches(count_pairs(faces.people)[1], rate))[-1])
+
+
+def robust_threshold(faces: Embeddings, rate: float) -> tuple[float, int]:
+    """Return a threshold for `rate` that a few pairs cannot raise, and how many pairs of different people reach it.
+
+    The closest "strangers" of a real set are twins, or one person under two names. If the rate allows only a handful
+    of pairs, those would set the threshold. So it is then extrapolated from `TAIL_RANKS`, as for an exponential tail.
+    It is never above `stranger_threshold`.
+    """
+    pairs, (near, far) = count_pairs(faces.people)[1], TAIL_RANKS
+    allowed = allowed_matches(pairs, rate)
+    closest = _closest_strangers(faces, max(allowed, far))
+    threshold = closest[allowed - 1]
+    if len(closest) >= far:
+        steps = max(0, math.log(near / (pairs * rate), far / near))
+        threshold = min(threshold, closest[near - 1] + steps * (closest[near - 1] - closest[far - 1]))
+    return float(threshold), int((closest >= threshold).sum())
+
+
+def _closest_strangers(faces: Embeddings, kept: int) -> Floats:
+    """Return the `kept` highest similarities of different people, highest first, or infinity if there are none."""
+    highest = np.empty(0, np.float32)
     for rows in slices(len(faces)):
         for columns in slices(len(faces), start=rows.start):
             scores = faces[rows].compare_strangers(faces[columns])
@@ -134,7 +158,7 @@ def stranger_threshold(faces: Embeddings, rate: float) -> float:
             highest = np.concatenate([highest, scores[scores > floor]])
             if len(highest) >= kept:
                 highest = np.partition(highest, -kept)[-kept:]
-    return float(highest.min(initial=np.inf))
+    return np.sort(highest)[::-1] if len(highest) else np.full(1, np.inf, np.float32)
 
 
 def true_matches(faces: Embeddings, threshold: float) -> int:

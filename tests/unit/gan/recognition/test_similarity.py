@@ -50,6 +50,25 @@ def test_few_pairs_leave_a_wider_margin_below_the_rate(pairs, allowed):
     assert similarity.allowed_matches(pairs, 1e-5) == allowed
 
 
+def test_people_with_two_names_hardly_raise_the_threshold():
+    vectors = unit_rows(np.random.default_rng(0).normal(size=(1_200, 128)).astype(np.float32))
+    rows = np.arange(len(vectors))
+    clean = RealPeople(vectors.copy(), rows, rows, 1e-5).threshold
+    vectors[:8] = vectors[8:16]
+    doubled = RealPeople(vectors, rows, rows, 1e-5).threshold
+    assert doubled.value == pytest.approx(clean.value, abs=0.02)
+    assert clean.different_people.matches < 8 <= doubled.different_people.matches
+
+
+def test_the_robust_threshold_falls_with_the_rate_and_is_counted_where_pairs_suffice(faces):
+    rates = (2e-6, 1e-5, 3.5e-5, 3.6e-5, 1e-4, 1e-3)
+    robust = [similarity.robust_threshold(faces, rate)[0] for rate in rates]
+    counted = [similarity.stranger_threshold(faces, rate) for rate in rates]
+    assert robust == sorted(robust, reverse=True)
+    assert np.less_equal(robust, counted).all()
+    assert robust[-2:] == counted[-2:]
+
+
 def test_the_memory_does_not_grow_with_the_number_of_pairs():
     gallery = faces_of(np.arange(30_000))
     tracemalloc.start()
