@@ -48,7 +48,9 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
 def label_lines(labels: LabelCheck | None) -> Iterator[str]:
     """Yield the statement that the labels are the registered ones, if any were compared and all are."""
     if labels is not None and labels.checked and not labels.problems:
-        yield "The images have their registered labels."
+        others = (*labels.not_checked, *labels.not_compared)
+        limit = f", as far as they were checked. That leaves out {names_text(others)}" if others else ""
+        yield f"The images have their registered labels{limit}."
 
 
 def completeness(*, present: int, registered: int, excused: int, is_signed: bool) -> str:

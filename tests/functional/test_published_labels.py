@@ -13,6 +13,7 @@ from facechain.node import http_server
 from facechain.node.client import AsyncNodeClient, NodeClient
 from support.chain import SUBMITTER
 from support.commands import output, report
+from support.forms import FORMS
 from support.relay import refusal, relay
 from support.submitting import images, serve
 
@@ -120,6 +121,32 @@ def test_count_takes_whole_people_and_a_loose_copy_is_checked(batch, capsys):
         Path("faces", name).unlink()
     write_metadata(Path("faces"), [row | {"person": "Eve"} for row in read_metadata(Path("faces"))])
     assert "'Eve' instead of 'Ann'" in said(capsys, "audit", "faces", code=2)
+
+
+@pytest.mark.parametrize("form", ["Parquet", "WebDataset", "Hub repository"])
+def test_audit_asks_the_node_for_labels_that_did_not_travel(batch, capsys, form):
+    fetch(capsys, submit(batch))
+    faces = Path("faces")
+    intact = str(FORMS[form](faces, Path("intact")))
+    assert "have their registered labels." in said(capsys, "audit", intact)
+    assert "as far as they were checked" in said(capsys, "verify", intact, "faces/batch.fcproof")
+    write_metadata(faces, [row | {"person": "Eve"} for row in read_metadata(faces)])
+    changed = FORMS[form](faces, Path("changed"))
+    assert "'Eve' instead of 'Ann'" in said(capsys, "audit", str(changed), code=2)
+
+
+@pytest.mark.parametrize(
+    "change", [lambda body: body.replace(b"Ann", b"Eve"), lambda _: refusal(404, "no-such-path")]
+)
+def test_labels_stay_unchecked_if_the_node_does_not_send_the_registered_file(batch, capsys, change):
+    fetch(capsys, submit(batch))
+    copy = FORMS["Hub repository"](Path("faces"), Path("copy"))
+    found = through(
+        lambda path, body: change(body) if path.endswith("/labels") else body,
+        lambda node: node.audit_batch(copy, regenerate=False),
+    )
+    assert (found.labels.checked, found.labels.problems) == (("cluster",), ())
+    assert "person" in found.labels.not_checked
 
 
 @pytest.mark.parametrize("option", ["private", "encrypt", "unpublished"])

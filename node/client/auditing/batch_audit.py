@@ -71,6 +71,8 @@ class BatchAuditor:
             if folder is None
             else await in_thread(lambda: BatchMatcher(folder, batch, subset=self.subset))
         )
+        if files is not None:
+            await files.find_published_labels(self.client)
         with Regenerator(self.client, self.policy) as regenerator:
             return await _BatchCheck(self, batch, regenerator, files).run()
 

@@ -20,6 +20,9 @@ from ....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
 from ....media.errors import ConfigError, FileRejected
 from ....media.files.image_finder import join_names
 from ....media.portraits.options import PortraitOptions
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import NotFoundError, RefusedError
+from ..base.node_requests import NotANode
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
     from ....consensus.image_records import Record
     from ....media.dataset.label_tables import LabelRow, LabelTable
     from ....media.dataset.reader import Contents
+    from ..base.low_level_client import NodeApi
 
 CHANGES_NAMED: Final = 5
 """How many changed rows `LabelCheck.problems` describes one by one."""
@@ -119,10 +123,26 @@ class LabelComparison:
         self._contents = contents
         self._hashes: dict[str, LabelHashes | str] = {}
         self._published: dict[RecordedFile, PublishedLabels | str] = {}
+        self._from_node: dict[RecordedFile, PublishedLabels] = {}
         self._columns = {name: None for table in contents.tables.tables for name in table.columns}
         self._checked: set[str] = set()
         self.changed: dict[str, str] = {}
         self.has_rows = False
+
+    async def find_published(
+        self, client: NodeApi | None, part_id: bytes, recorded: RecordedFile | None
+    ) -> None:
+        """Ask the node for a batch's published labels, if the data set has travelled without their file.
+
+        If the node does not send the registered file, those labels stay unchecked.
+        """
+        if client is None or recorded is None or recorded in self._published:
+            return
+        self._published[recorded] = own = await in_thread(self._read_published, recorded)
+        if isinstance(own, str):
+            with suppress(NotFoundError, RefusedError, NotANode, FileRejected):
+                data = await client.batch_labels(part_id)
+                self._from_node[recorded] = await in_thread(PublishedLabels.parse, data, recorded)
 
     def compare(self, rows: Sequence[LabelRow], part: PartLabels, record: Record, stem: str) -> Fit:
         """Compare an image's rows with a record. A column that a table lacks states nothing false."""
@@ -150,7 +170,9 @@ class LabelComparison:
                     )
             elif hashes is not None and (
                 stated := [
-                    name for name in self._committed(part) if name in columns and name not in published
+                    name
+                    for name in self._committed(part)
+                    if name in columns and (lack or name not in published)
                 ]
             ):
                 obstacles.append(
@@ -191,15 +213,14 @@ class LabelComparison:
         )
 
     def _published_labels(self, part: PartLabels | None, stem: str) -> tuple[dict[str, object], str]:
-        """Return an image's published labels, or else why their file cannot be used. Most batches have neither."""
+        """Return an image's published labels, and why the data set's file of them is unusable. Most batches have neither."""
         if part is None or part.published is None:
             return {}, ""
         if part.published not in self._published:
             self._published[part.published] = self._read_published(part.published)
-        found = self._published[part.published]
-        if isinstance(found, str):
-            return {}, found
-        return dict.fromkeys(found.columns) | found.labels_of(stem), ""
+        own = self._published[part.published]
+        found, lack = (self._from_node.get(part.published), own) if isinstance(own, str) else (own, "")
+        return {} if found is None else dict.fromkeys(found.columns) | found.labels_of(stem), lack
 
     def _read_published(self, recorded: RecordedFile) -> PublishedLabels | str:
         reason = f"{PUBLISHED_LABELS_FILE} is missing"

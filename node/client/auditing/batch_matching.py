@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.dataset.label_tables import LabelRow
     from ....media.dataset.reader import Contents, Entry
+    from ..base.low_level_client import NodeApi
     from .image_reading import AuditedImage
 
 NOT_IN_BATCH = "these pixels are not in the batch"
@@ -190,6 +191,11 @@ class BatchMatcher:
         self._obstacles |= {text: None for table, text in fit.obstacles if table.is_loaded}
         self._labels.note(member.stem, rows, fit)
         return fit.differences
+
+    async def find_published_labels(self, client: NodeApi | None) -> None:
+        """Ask the node for the published labels that the data set lacks. Call it before `matches`."""
+        for part, labels in self._chain.parts.items():
+            await self._labels.find_published(client, part.id, labels.published)
 
     def check_labels(self) -> LabelCheck:
         """Compare the rows that name no file with the images that they are named after, and return all findings."""

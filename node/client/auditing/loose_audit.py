@@ -212,7 +212,9 @@ class LooseCheck:
         if story.batch not in self._parts and entry.rows:
             async with self._opening:
                 if story.batch not in self._parts:
-                    self._parts[story.batch] = PartLabels(story, await self._seed(story))
+                    part = PartLabels(story, await self._seed(story))
+                    await self._labels.find_published(self._auditor.client, story.batch, part.published)
+                    self._parts[story.batch] = part
         if not entry.rows:
             return Fit(differences="", checked=frozenset(), obstacles=())
         stem = f"{story.record.generator_index:08d}"
