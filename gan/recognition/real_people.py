@@ -23,11 +23,13 @@ from .similarity import (
     Embeddings,
     Floats,
     Numbers,
+    allowed_matches,
     count_pairs,
     nearest,
     robust_threshold,
     slices,
     spread,
+    stranger_threshold,
     true_matches,
     unit_rows,
 )
@@ -88,14 +90,14 @@ class RealPeople:
         vectors: the recogniser's embeddings. They are changed in place, to save memory.
         people: the number of each face's person.
         threshold_rows: the faces on whose pairs the thresholds are measured.
-        false_match_rate: the share of the pairs of different people that may match.
+        false_match_rate: the share of the pairs of different people that may match; see `robust_threshold`.
     """
 
     def __init__(
         self, vectors: Floats, people: Numbers, threshold_rows: Numbers, false_match_rate: float
     ) -> None:
         sample = spread(threshold_rows, THRESHOLD_FACES_MAX)
-        self.verification = _measure(Embeddings.of(vectors[sample], people[sample]), VERIFICATION_RATE)
+        self.verification = _verification(Embeddings.of(vectors[sample], people[sample]))
         """The threshold for plain cosines, at `VERIFICATION_RATE`."""
         cohort = spread(np.unique(people, return_index=True)[1], COHORT_PEOPLE_MAX)
         self._mean = vectors[cohort].mean(axis=0)
@@ -103,7 +105,8 @@ class RealPeople:
         centred = Embeddings.of(unit_rows(vectors), people)
         self._cohort = centred[cohort]
         self.faces = self._with_offsets(centred)
-        self.threshold = _measure(self.faces[sample], false_match_rate)
+        measured = self.faces[sample]
+        self.threshold = _measure(measured, *robust_threshold(measured, false_match_rate))
 
     def nearest(self, vectors: Floats) -> tuple[Floats, Numbers]:
         """Return the highest similarity of each of the recogniser's embeddings to a real face, and that face's row."""
@@ -118,8 +121,13 @@ class RealPeople:
         return replace(faces, offsets=offsets)
 
 
-def _measure(faces: Embeddings, rate: float) -> Threshold:
-    (value, matches), (same, different) = robust_threshold(faces, rate), count_pairs(faces.people)
+def _verification(faces: Embeddings) -> Threshold:
+    matches = allowed_matches(count_pairs(faces.people)[1], VERIFICATION_RATE)
+    return _measure(faces, stranger_threshold(faces, VERIFICATION_RATE), matches)
+
+
+def _measure(faces: Embeddings, value: float, matches: int) -> Threshold:
+    same, different = count_pairs(faces.people)
     return Threshold(
         value=value,
         different_people=Share(matches=matches, total=different),
