@@ -11,7 +11,7 @@ from facechain.cli.main import run
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.node import http_server
 from facechain.node.client import AsyncNodeClient, NodeClient
-from support.chain import SUBMITTER
+from support.chain import PRODUCER, SUBMITTER
 from support.commands import output, report
 from support.forms import FORMS
 from support.relay import refusal, relay
@@ -136,7 +136,12 @@ def test_audit_asks_the_node_for_labels_that_did_not_travel(batch, capsys, form)
 
 
 @pytest.mark.parametrize(
-    "change", [lambda body: body.replace(b"Ann", b"Eve"), lambda _: refusal(404, "no-such-path")]
+    "change",
+    [
+        lambda body: body.replace(b"Ann", b"Eve"),
+        lambda _: refusal(404, "no-such-path"),
+        lambda _: refusal(503, "busy"),
+    ],
 )
 def test_labels_stay_unchecked_if_the_node_does_not_send_the_registered_file(batch, capsys, change):
     fetch(capsys, submit(batch))
@@ -147,6 +152,24 @@ def test_labels_stay_unchecked_if_the_node_does_not_send_the_registered_file(bat
     )
     assert (found.labels.checked, found.labels.problems) == (("cluster",), ())
     assert "person" in found.labels.not_checked
+
+
+def test_labels_of_a_second_registration_pass_only_under_its_author(produced, batch, capsys, tmp_path):
+    fetch(capsys, submit(batch))
+    intact, theirs = (
+        FORMS["Parquet"](Path("faces"), Path("intact")),
+        shutil.copytree(produced / "theirs", Path("theirs")),
+    )
+    write_metadata(theirs, [row | {"person": "Eve"} for row in read_metadata(theirs)])
+    assert produce(tmp_path, "again", "--publish-labels") == 0
+    capsys.readouterr()
+    with NodeClient() as node:
+        fetch(capsys, node.submit(Path("again"), key=PRODUCER, wait=1), out="second")
+    changed = FORMS["Parquet"](Path("second"), Path("changed"))
+    for copy, author, other in ((intact, SUBMITTER, PRODUCER), (changed, PRODUCER, SUBMITTER)):
+        text = said(capsys, "audit", str(copy))
+        assert author.public.hex() in text
+        assert other.public.hex() not in text
 
 
 @pytest.mark.parametrize("option", ["private", "encrypt", "unpublished"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -21,8 +22,7 @@ from ....media.errors import ConfigError, FileRejected
 from ....media.files.image_finder import join_names
 from ....media.portraits.options import PortraitOptions
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, RefusedError
-from ..base.node_requests import NotANode
+from ..base.errors import ClientError
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 CHANGES_NAMED: Final = 5
 """How many changed rows `LabelCheck.problems` describes one by one."""
+DOWNLOAD_BYTES_MAX: Final = FILE_BYTES_MAX
+"""Size limit of all published labels that one comparison gets from the node. They take ten times that in memory."""
 READINGS_MAX: Final = 256
 """CSV does not say whether a cell is a number or text. This many combinations are tried against a row's hash."""
 
@@ -124,6 +126,8 @@ class LabelComparison:
         self._hashes: dict[str, LabelHashes | str] = {}
         self._published: dict[RecordedFile, PublishedLabels | str] = {}
         self._from_node: dict[RecordedFile, PublishedLabels] = {}
+        self._asked: set[bytes] = set()
+        self._asking = asyncio.Lock()
         self._columns = {name: None for table in contents.tables.tables for name in table.columns}
         self._checked: set[str] = set()
         self.changed: dict[str, str] = {}
@@ -134,21 +138,32 @@ class LabelComparison:
     ) -> None:
         """Ask the node for a batch's published labels, if the data set has travelled without their file.
 
-        If the node does not send the registered file, those labels stay unchecked.
+        They stay unchecked if the node does not send the registered file, or if it exceeds `DOWNLOAD_BYTES_MAX`.
         """
-        if client is None or recorded is None or recorded in self._published:
+        if client is None or recorded is None:
             return
-        self._published[recorded] = own = await in_thread(self._read_published, recorded)
-        if isinstance(own, str):
-            with suppress(NotFoundError, RefusedError, NotANode, FileRejected):
-                data = await client.batch_labels(part_id)
-                self._from_node[recorded] = await in_thread(PublishedLabels.parse, data, recorded)
+        async with self._asking:
+            if part_id in self._asked or recorded in self._from_node:
+                return
+            self._asked.add(part_id)
+            if recorded not in self._published:
+                self._published[recorded] = await in_thread(self._read_published, recorded)
+            total_bytes = sum(file.size_bytes for file in (recorded, *self._from_node))
+            if isinstance(self._published[recorded], str) and total_bytes <= DOWNLOAD_BYTES_MAX:
+                with suppress(ClientError, FileRejected):
+                    data = await client.batch_labels(part_id)
+                    self._from_node[recorded] = await in_thread(PublishedLabels.parse, data, recorded)
 
-    def compare(self, rows: Sequence[LabelRow], part: PartLabels, record: Record, stem: str) -> Fit:
-        """Compare an image's rows with a record. A column that a table lacks states nothing false."""
+    def compare(
+        self, rows: Sequence[LabelRow], part: PartLabels, record: Record, stem: str, *, from_node: bool = True
+    ) -> Fit:
+        """Compare an image's rows with a record. A column that a table lacks states nothing false.
+
+        `from_node` says whether the labels that `find_published` has downloaded count too.
+        """
         registered = part.of(record) if rows else {}
         differences, checked, obstacles = [], set[str](), []
-        published, lack = self._published_labels(part if rows else None, stem)
+        published, lack = self._published_labels(part if rows else None, stem, from_node=from_node)
         for row in rows:
             values, columns = row.values, row.table.columns
             for name in filter(columns.__contains__, registered):
@@ -175,10 +190,11 @@ class LabelComparison:
                     if name in columns and (lack or name not in published)
                 ]
             ):
+                where = " without a node" if lack and published else ""
                 obstacles.append(
                     (
                         row.table,
-                        f"the registered labels {join_names(stated)} cannot be compared: {lack or hashes}",
+                        f"the registered labels {join_names(stated)} cannot be compared{where}: {lack or hashes}",
                     )
                 )
         return Fit(
@@ -212,14 +228,17 @@ class LabelComparison:
             not_compared=tuple(sorted({*not_compared, *tables.unusable})),
         )
 
-    def _published_labels(self, part: PartLabels | None, stem: str) -> tuple[dict[str, object], str]:
+    def _published_labels(
+        self, part: PartLabels | None, stem: str, *, from_node: bool
+    ) -> tuple[dict[str, object], str]:
         """Return an image's published labels, and why the data set's file of them is unusable. Most batches have neither."""
         if part is None or part.published is None:
             return {}, ""
         if part.published not in self._published:
             self._published[part.published] = self._read_published(part.published)
         own = self._published[part.published]
-        found, lack = (self._from_node.get(part.published), own) if isinstance(own, str) else (own, "")
+        sent = self._from_node.get(part.published) if from_node else None
+        found, lack = (sent, own) if isinstance(own, str) else (own, "")
         return {} if found is None else dict.fromkeys(found.columns) | found.labels_of(stem), lack
 
     def _read_published(self, recorded: RecordedFile) -> PublishedLabels | str:

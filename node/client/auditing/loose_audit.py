@@ -192,14 +192,17 @@ class LooseCheck:
         """Choose the registration with which an image's labels are compared. The first of `stories` is the deciding one.
 
         Anybody can register the same pixels again. So another registration can only take the place of the first if it
-        covers at least as many labels, and if its seed, from which those follow, does not give another image.
+        covers at least the same labels, and if its seed, from which those follow, does not give another image.
+        Labels that another key has published on the node can explain a difference, but never cause one.
         """
-        best, best_fit = stories[0], await self._compare(entry, stories[0])
+        best, best_fit = stories[0], await self._compare(entry, stories[0], from_node=True)
         for story in stories[1:] if entry.rows else ():
-            fit = await self._compare(entry, story)
-            more = len(fit.checked) - len(best_fit.checked)
-            is_known = names_portraits(story) or story.author == stories[0].author
-            if (more > 0 and is_known) or (more >= 0 and best_fit.differences and not fit.differences):
+            is_authors = story.author == stories[0].author
+            fit = await self._compare(entry, story, from_node=is_authors or bool(best_fit.differences))
+            covers_more = fit.checked > best_fit.checked and (is_authors or names_portraits(story))
+            if covers_more or (
+                fit.checked >= best_fit.checked and best_fit.differences and not fit.differences
+            ):
                 part = await regenerator.open_part(story)
                 found = await regenerator.check_record(
                     part, story.record, None, has_pixels=True, is_drawn=True
@@ -208,17 +211,17 @@ class LooseCheck:
                     best, best_fit = story, fit
         return best, best_fit
 
-    async def _compare(self, entry: Entry, story: Provenance) -> Fit:
+    async def _compare(self, entry: Entry, story: Provenance, *, from_node: bool) -> Fit:
         if story.batch not in self._parts and entry.rows:
             async with self._opening:
                 if story.batch not in self._parts:
-                    part = PartLabels(story, await self._seed(story))
-                    await self._labels.find_published(self._auditor.client, story.batch, part.published)
-                    self._parts[story.batch] = part
+                    self._parts[story.batch] = PartLabels(story, await self._seed(story))
         if not entry.rows:
             return Fit(differences="", checked=frozenset(), obstacles=())
-        stem = f"{story.record.generator_index:08d}"
-        return self._labels.compare(entry.rows, self._parts[story.batch], story.record, stem)
+        part, stem = self._parts[story.batch], f"{story.record.generator_index:08d}"
+        if from_node:
+            await self._labels.find_published(self._auditor.client, story.batch, part.published)
+        return self._labels.compare(entry.rows, part, story.record, stem, from_node=from_node)
 
     async def _seed(self, story: Provenance) -> bytes | None:
         """Return a part's public seed. Without it, the labels that follow from it are named as not checked."""
