@@ -6,7 +6,7 @@ that of the bare generator, and `parquet_speed` the same for the data set as one
 `fetch --from` over the bare generator's. Their `_cpu` forms compare processor time, with the servers' for a download. Every program
 is timed with its start. `growth` is a command's time over its time for the first size.
 
-Run: PYTHONPATH=tests python tests/bench/bench_dataset.py [IMAGES ...] [--batches FOLDER] [--rounds N] [--no-audit]
+Run: PYTHONPATH=tests python tests/bench/bench_dataset.py [IMAGES ...] [--batches FOLDER] [--rounds N] [--no-audit] [--no-folder]
 """
 
 import argparse
@@ -90,12 +90,13 @@ def write_parquet(folder, path):
     writer.close()
 
 
-def measure_generating(folder, images, options):
+def measure_generating(folder, images, options, *, no_folder):
     """Time the commands that generate every image again, each against the bare generator."""
     bare, _ = timed([*FLOORS, "generate", str(images)])
     table, found = folder.with_name("faces.parquet"), {"bare_generator": bare}
     write_parquet(folder, table)
-    for name, subject, key in (("audit", folder, "batches"), ("parquet", table, "data_sets")):
+    audits = [] if no_folder else [("audit", folder, "batches")]
+    for name, subject, key in (*audits, ("parquet", table, "data_sets")):
         lines = str(folder.with_name(f"{name}.csv"))
         found[name], printed = timed(
             facechain_command("audit", str(subject), "--regenerate", "--out", lines, *options)
@@ -105,7 +106,7 @@ def measure_generating(folder, images, options):
     restore = ("fetch", "--from", str(folder / "batch.fcproof"), "--out", str(folder.with_name("restored")))
     found["restore"], printed = timed(facechain_command(*restore, *options))
     assert json.loads(printed)["generated"] == images, printed
-    for name in GENERATING:
+    for name in filter(found.__contains__, GENERATING):
         found[f"{name}_speed"] = round(bare["seconds"] / found[name]["seconds"], 2)
         found[f"{name}_speed_cpu"] = round(bare["cpu_seconds"] / found[name]["cpu_seconds"], 2)
     return found
@@ -132,7 +133,11 @@ def measure(images, place, given):
         found |= medians(
             [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
         )
-        return found | ({} if given.no_audit else measure_generating(place / "faces", images, options))
+        return found | (
+            {}
+            if given.no_audit
+            else measure_generating(place / "faces", images, options, no_folder=given.no_folder)
+        )
 
 
 def main():
@@ -145,6 +150,7 @@ def main():
     )
     parser.add_argument("--rounds", type=int, default=3, help="how often the downloads are timed")
     parser.add_argument("--no-audit", action="store_true", help="time only the downloads")
+    parser.add_argument("--no-folder", action="store_true", help="audit only the Parquet file")
     given, first = parser.parse_args(), None
     for images in given.sizes:
         with tempfile.TemporaryDirectory(prefix="facechain-dataset-") as place:
