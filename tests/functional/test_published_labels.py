@@ -172,6 +172,27 @@ def test_labels_of_a_second_registration_pass_only_under_its_author(produced, ba
         assert other.public.hex() not in text
 
 
+def test_another_keys_labels_are_not_downloaded_if_the_authors_fit(produced, batch, capsys):
+    submit(shutil.copytree(produced / "plain", "plain"))
+    with NodeClient() as node:
+        fetch(capsys, node.submit(batch, key=PRODUCER, wait=1))
+    copy, asked = FORMS["Parquet"](Path("faces"), Path("copy")), []
+    through(lambda path, body: asked.append(path) or body, lambda node: node.audit_data_set(copy))
+    assert asked
+    assert not [path for path in asked if path.endswith("/labels")]
+
+
+def test_labels_beyond_the_download_limit_are_named_as_not_checked(batch, capsys, monkeypatch):
+    fetch(capsys, submit(batch))
+    copy, size = str(FORMS["Parquet"](Path("faces"), Path("copy"))), (batch / FILE).stat().st_size
+    for limit, sentence in (
+        (size, "have their registered labels."),
+        (size - 1, "as far as they were checked"),
+    ):
+        monkeypatch.setattr("facechain.node.client.auditing.batch_labels.DOWNLOAD_BYTES_MAX", limit)
+        assert sentence in said(capsys, "audit", copy)
+
+
 @pytest.mark.parametrize("option", ["private", "encrypt", "unpublished"])
 def test_a_batch_that_is_not_published_names_no_labels(batch, option):
     receipt = submit(batch, **{option: True})
