@@ -4,7 +4,7 @@ Each size prints one JSON line. `fetch_ratio` is the time of `facechain fetch` o
 downloads, decodes and hashes the files from a static server. `audit_speed` is the speed of `audit --regenerate` over
 that of the bare generator, and `parquet_speed` the same for the data set as one Parquet file. `restore_speed` is that of
 `fetch --from` over the bare generator's. Their `_cpu` forms compare processor time, with the servers' for a download. Every program
-is timed with its start. `growth` is a command's time over its time for the first size.
+is timed with its start, and those that generate take turns. `growth` is a command's time over its time for the first size.
 
 Run: PYTHONPATH=tests python tests/bench/bench_dataset.py [IMAGES ...] [--batches FOLDER] [--rounds N] [--no-audit] [--no-folder]
 """
@@ -23,6 +23,7 @@ from pathlib import Path
 import pyarrow as pa
 from pyarrow import parquet
 from rounds import medians
+from turns import timed_in_turns
 
 from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.media.dataset.table import read_metadata
@@ -92,20 +93,24 @@ def write_parquet(folder, path):
 
 def measure_generating(folder, images, options, *, no_folder):
     """Time the commands that generate every image again, each against the bare generator."""
-    bare, _ = timed([*FLOORS, "generate", str(images)])
-    table, found = folder.with_name("faces.parquet"), {"bare_generator": bare}
+    table, restored = folder.with_name("faces.parquet"), str(folder.with_name("restored"))
     write_parquet(folder, table)
-    audits = [] if no_folder else [("audit", folder, "batches")]
-    for name, subject, key in (*audits, ("parquet", table, "data_sets")):
+    commands = {
+        "bare_generator": [*FLOORS, "generate", str(images)],
+        "restore": facechain_command(
+            "fetch", "--from", str(folder / "batch.fcproof"), "--out", restored, *options
+        ),
+    }
+    audits = [("parquet", table, "data_sets"), *([] if no_folder else [("audit", folder, "batches")])]
+    for name, subject, _ in audits:
         lines = str(folder.with_name(f"{name}.csv"))
-        found[name], printed = timed(
-            facechain_command("audit", str(subject), "--regenerate", "--out", lines, *options)
-        )
-        (answer,) = json.loads(printed)[key]
+        commands[name] = facechain_command("audit", str(subject), "--regenerate", "--out", lines, *options)
+    found, printed = timed_in_turns(commands)
+    for name, _, key in audits:
+        (answer,) = json.loads(printed[name])[key]
         assert (answer["proven"], answer["reproduced"]) == (True, images), answer
-    restore = ("fetch", "--from", str(folder / "batch.fcproof"), "--out", str(folder.with_name("restored")))
-    found["restore"], printed = timed(facechain_command(*restore, *options))
-    assert json.loads(printed)["generated"] == images, printed
+    assert json.loads(printed["restore"])["generated"] == images, printed["restore"]
+    bare = found["bare_generator"]
     for name in filter(found.__contains__, GENERATING):
         found[f"{name}_speed"] = round(bare["seconds"] / found[name]["seconds"], 2)
         found[f"{name}_speed_cpu"] = round(bare["cpu_seconds"] / found[name]["cpu_seconds"], 2)
@@ -130,6 +135,8 @@ def measure(images, place, given):
         )
         trial.wait_for_images(images)
         network.kill(miner.name)  # mining would take a share of the cores
+        if not given.rounds:
+            timed(facechain_command("fetch", group, "--out", str(place / "faces"), *options))
         found |= medians(
             [measure_fetch(batch, group, place / "faces", options, second) for _ in range(given.rounds)]
         )
@@ -148,7 +155,9 @@ def main():
     parser.add_argument(
         "--batches", type=Path, metavar="FOLDER", help="keep the batches here, and reuse them"
     )
-    parser.add_argument("--rounds", type=int, default=3, help="how often the downloads are timed")
+    parser.add_argument(
+        "--rounds", type=int, default=3, help="how often the downloads are timed, which may be 0"
+    )
     parser.add_argument("--no-audit", action="store_true", help="time only the downloads")
     parser.add_argument("--no-folder", action="store_true", help="audit only the Parquet file")
     given, first = parser.parse_args(), None
