@@ -187,6 +187,8 @@ class Muon(torch.optim.Optimizer):
         (group,) = self.param_groups
         for weight in group["params"]:
             momentum = self.state[weight].setdefault("momentum", torch.zeros_like(weight))
+            # An unused channel's momentum would decay to subnormal numbers, with which processors are slow.
+            momentum.copy_(functional.hardshrink(momentum, 1e-20))
             update = weight.grad.lerp(momentum.lerp_(weight.grad, 0.1), 0.9).flatten(1)
             update /= update.norm() + 1e-12
             for _ in range(4):

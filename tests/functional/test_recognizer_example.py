@@ -44,6 +44,16 @@ def test_it_learns_the_people_of_a_folder(example):
     assert untrained < 92 < accuracy()
 
 
+def test_the_momentum_of_an_unused_channel_ends_at_zero(example):
+    weight = torch.zeros(2, 2, requires_grad=True)
+    optimizer = example.Muon([weight], {"weight_decay": 0, "lr": 0.01})
+    for step in range(1000):
+        weight.grad = torch.tensor([[1e-9, 1e-9], [step == 0, step == 0]])
+        optimizer.step()
+    used, unused = optimizer.state[weight]["momentum"].tolist()
+    assert (used, unused) == (pytest.approx([1e-9, 1e-9]), [0, 0])
+
+
 def test_the_people_of_joined_batches_stay_apart(example):
     tables = []
     for seed in "ab":
