@@ -19,7 +19,7 @@ from ..consensus.params import Genesis
 from ..media.files.atomic_write import Durability, write_file
 from ..media.system.signals import call_on_signals, posix_signal
 from .api.base.marking_interface import MarkingPort
-from .api.base.node_interface import Registrar
+from .api.base.node_interface import Registrar, WitnessPort
 from .interpreter_tuning import tune_interpreter
 from .malloc_tuning import tune_malloc
 from .node_logs import reopen_log_files
@@ -39,6 +39,7 @@ def run_node(
     *,
     register: Registrar | None = None,
     marking: MarkingPort | None = None,
+    witness: WitnessPort | None = None,
 ) -> None:
     """Run a node until SIGTERM or SIGINT; arguments and errors are those of `Node.open` and `Node.run`."""
     tune_malloc()
@@ -46,7 +47,7 @@ def run_node(
     tune_interpreter()
     # The log can also be rotated while a large store is being opened.
     signal.signal(posix_signal("SIGHUP"), lambda *_: reopen_log_files())
-    with Node.open(config, genesis, keys, register=register, marking=marking) as node:
+    with Node.open(config, genesis, keys, register=register, marking=marking, witness=witness) as node:
         asyncio.run(_serve(node))
 
 

@@ -28,7 +28,7 @@ from .api.auth.admin_access import AdminAccess
 from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.marking_interface import MarkingPort
-from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble
+from .api.base.node_interface import PeerInfo, Registrar, RuntimeStatus, StoreTrouble, WitnessPort
 from .api.base.sign_detection_results import ResultSigner
 from .api.handlers.server_config_and_context import ApiConfig
 from .chain.active_chain import ChainPolicy, ChainState
@@ -46,6 +46,7 @@ from .mining.backends import backend_from_setting
 from .mining.catch_up import CatchUp, PeerProgress
 from .mining.controller import MinerController, MiningSituation, mining_situation
 from .mining.pacing import CONFIRMING_BLOCKS
+from .mining.staggered_start import has_mined_recent_blocks
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
 from .peers.networking_service import Peering
@@ -123,6 +124,7 @@ class Node:
         """Build and connect the components, without starting them."""
         self.config = config
         self._register, self._marking = register, marking
+        self._witness: WitnessPort | None = None
         self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
         self._keys = keys
         self._store = store
@@ -146,6 +148,7 @@ class Node:
         """The height of the last block with a registration that was connected since the start."""
         self._is_sole_producer = False
         """Whether this node's mining key was the only key allowed to mine, when the miner last checked the chain."""
+        self._has_mined_recent_blocks = False
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
@@ -180,11 +183,13 @@ class Node:
         versions: Collection[int] = SUPPORTED_VERSIONS,
         register: Registrar | None = None,
         marking: MarkingPort | None = None,
+        witness: WitnessPort | None = None,
     ) -> Iterator[Node]:
         """Open the store and the chain in the data directory, and yield a node that is not yet running.
 
         `register` is the service that registers images uploaded to the API. `marking` is the service that
-        first marks such images as AI-generated and then registers them.
+        first marks such images as AI-generated and then registers them. `witness` votes for checkpoints while the
+        node runs.
 
         Raises:
             StoreError: the store is in use, damaged, or of another version.
@@ -200,7 +205,9 @@ class Node:
         mark_if_lost(config.layout.store, has_run_before=(config.data_dir / CERTIFICATE_FILE).exists())
         with LmdbStore.open(config.layout.store) as store:
             chain = ChainState.open(store, genesis, policy, versions=versions)
-            yield cls(config, keys, store, chain, register=register, marking=marking)
+            node = cls(config, keys, store, chain, register=register, marking=marking)
+            node._witness = witness  # the constructor of a subclass may not take it
+            yield node
 
     def _build_miner(self) -> MinerController | None:
         if self.workers is None or self._keys.mining is None:
@@ -237,6 +244,9 @@ class Node:
             if self.workers is not None:
                 await stack.enter_async_context(self.workers)
             stack.push_async_callback(self.hub.close)
+            if self._witness is not None:
+                own_api = f"http://{addresses.api.from_this_machine()}"
+                await stack.enter_async_context(self._witness.running(own_api, self._keys.api_token))
             await self._work(stop, listener.port)
             self.events.close()
             _log.info("stopping at height %d", self.chain.tree.tip.height)
@@ -414,7 +424,9 @@ class Node:
 
         def read_situation() -> MiningSituation:
             with self.chain.snapshot() as reader:
-                self._is_sole_producer = producers_at(reader, self.chain.tree.tip.height + 1) == {producer}
+                producers = producers_at(reader, self.chain.tree.tip.height + 1)
+            self._is_sole_producer = producers == {producer}
+            self._has_mined_recent_blocks = has_mined_recent_blocks(self.chain.tree.tip, producer, producers)
             with self.chain.view() as view:
                 return mining_situation(
                     self.chain.tree,
@@ -476,6 +488,8 @@ class Node:
             mining_waits=self._catch_up.is_waiting,
             peer_address=self.config.advertise or self._listening,
             sole_producer=self._is_sole_producer,
+            mined_recent_blocks=self._has_mined_recent_blocks,
+            witness=None if self._witness is None else self._witness.status,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
             mining_failure=None if self.workers is None else self.workers.backend_failure,
         )

@@ -20,7 +20,7 @@ from ..common.options import (
     json_option,
     network_option,
 )
-from ..common.output import columns, emit
+from ..common.output import columns, emit, say
 from ..common.submit_statement import Signing, statement_options
 from ..common.trusted_network import trusted_network
 from ..errors import ExitCode, UsageError
@@ -82,7 +82,7 @@ role.add_command(trace)
 @click.option(
     "--name",
     metavar="TEXT",
-    help="With --grant producer or submitter: the name that audits and pages show for the key.",
+    help="With --grant producer or submitter: the name that audits and pages show for the key. A key that is a producer already gets the role submitter with it.",
 )
 @statement_options
 def propose(
@@ -104,6 +104,7 @@ def propose(
     from ...consensus.enums_and_permissions import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal
     from ...node.client.administering.role_checks import check_proposal
+    from ...node.client.submitting.confusable_key_names import role_for_name
 
     if grant == revoke:
         raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
@@ -116,9 +117,12 @@ def propose(
     if name is not None:
         if revoke:
             raise UsageError("--name can be used only with --grant, not with --revoke")
+        asked, role_name = role_name, signing.ask(partial(role_for_name, role=role_name, subject=subject_key))
         note = note_with_name(
             name, note, role=role_name, subject=subject_key, api=signing.api, data_dir=signing.data_dir
         )
+        if role_name != asked:
+            say(f"note: the key has the role {asked} already, so the name comes with the role {role_name}")
     payload = RoleProposal(
         action=RoleAction[(GRANT if grant else REVOKE).upper()],
         role=Role[role_name.upper()],

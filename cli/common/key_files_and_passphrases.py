@@ -10,7 +10,7 @@ import os
 import string
 import sys
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -41,6 +41,8 @@ class Passphrases:
 
     file: Path | None
     variable: str = PASSPHRASE
+    typed: list[bytes] | None = field(default=None, repr=False, compare=False)
+    """If this is a list, it collects what was typed at a prompt, and `open_key` tries that on further keys."""
 
     @property
     def source(self) -> str | None:
@@ -51,7 +53,12 @@ class Passphrases:
 
     def existing(self, name: str) -> bytes:
         """Return the passphrase of the existing key `name` as it is given. Opening the key tries its spellings."""
-        return self._given() or _prompt(f"Passphrase of key {name}", self.variable, twice=False)
+        if given := self._given():
+            return given
+        answer = _prompt(f"Passphrase of key {name}", self.variable, twice=False)
+        if self.typed is not None:
+            self.typed.append(answer)
+        return answer
 
     def new(self, name: str) -> bytes:
         """Return the passphrase for a new key file, as a person would type it. A prompt asks for it twice."""
@@ -121,9 +128,13 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     Raises KeystoreError if the key cannot be loaded, and UnsafePermissions if other users can read its file.
     """
     from ...consensus.base.signing import LedgerKey
-    from ...node.keys.keystore import read_key_file
+    from ...node.keys.keystore import KeyRefused, read_key_file
 
-    return read_key_file(_private_key_path(data_dir, key), LedgerKey, passphrases.existing)
+    path = _private_key_path(data_dir, key)
+    if typed := passphrases.typed:
+        with suppress(KeyRefused):
+            return read_key_file(path, LedgerKey, lambda _: typed[-1])
+    return read_key_file(path, LedgerKey, passphrases.existing)
 
 
 def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
@@ -141,14 +152,30 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     return info
 
 
-def only_key(data_dir: DataDir) -> str:
+def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
+    """Return the key that signs a batch without --key: the one that the settings publish with, or the only one.
+
+    If there is neither, the UsageError also offers the option `other_way`.
+    """
+    from ...node.settings.config import SettingsError, publishing_key
+
+    try:
+        return publishing_key(data_dir) or only_key(data_dir, other_way=other_way)
+    except SettingsError:
+        with suppress(UsageError):  # with a single key, the node's settings do not matter
+            return only_key(data_dir)
+        raise
+
+
+def only_key(data_dir: DataDir, *, other_way: str = "") -> str:
     """Return the name of the data directory's only key, and say so. Raises UsageError if it has none or several."""
     from ...node.keys.keystore import Keystore
 
     names = Keystore(data_dir.keys).names()
     if len(names) != 1:
+        options = f"--key, or add {other_way}" if other_way else "--key"
         raise UsageError(
-            "a key is needed to sign the batch", advice=f"name it with --key; {available_keys(data_dir)}"
+            "a key is needed to sign the batch", advice=f"name it with {options}; {available_keys(data_dir)}"
         )
     say(f"signing with {names[0]}, the only key in {data_dir.root}")
     return names[0]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +27,7 @@ from ..common.output import emit, facts, say
 from ..errors import CheckFailedError, RefusedError, UsageError
 from ..help_pages import USUAL, SectionedCommand
 from .network_upgrade import upgrade
+from .single_server import init_single_server
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis, Params
@@ -39,6 +41,19 @@ PRESET_NAMES = ("standard", "paper", "test")
 
 They repeat the keys of `network_presets.PRESETS`, so that the help page need not import that module.
 """
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _GenesisOptions:
+    """What `network init` is told about a new network, apart from its administrators and active producers."""
+
+    name: str
+    reserve: str | None
+    submitters: tuple[str, ...]
+    preset: str
+    params: tuple[str, ...]
+    version: int
+    time_ms: int | None
 
 
 @click.group()
@@ -58,6 +73,8 @@ network.add_command(upgrade)
     sections={
         USUAL: [
             "--name",
+            "--single-server",
+            "--public-url",
             "--admin",
             "--producer",
             "--reserve-producer",
@@ -65,22 +82,31 @@ network.add_command(upgrade)
             "--out",
             "--dry-run",
             "--passphrase-file",
+            "--no-passphrase",
         ],
         "Parameters of the chain": ["--preset", "--param", "--protocol", "--time-ms"],
     },
     epilog=examples(
+        "facechain network init --name 'Example Lab' --single-server --public-url https://faces.example.org",
         "facechain network init --name trial --admin alice --producer alice --preset test --out genesis.json",
         "facechain network init --name faces --protocol 3 --admin alice --admin 6f1c…9a --admin 03ab…71 \\",
         "    --producer miner --reserve-producer reserve --out genesis.json",
     ),
 )
-@click.option("--name", required=True, help="Name of the network.")
+@click.option("--name", required=True, help="Name of the network, and of a single server's author.")
+@click.option(
+    "--single-server",
+    is_flag=True,
+    help="Make keys, genesis and settings in the data directory, for one node that mines and witnesses by itself.",
+)
+@click.option(
+    "--public-url", metavar="URL", help="With --single-server: the address that links to batches have."
+)
 @click.option(
     "--admin",
     "admins",
     cls=LongNameOption,
     multiple=True,
-    required=True,
     metavar="KEY",
     help="An initial administrator: the name of one of your keys, which signs now, or somebody else's public"
     " key. Repeatable.",
@@ -126,7 +152,7 @@ network.add_command(upgrade)
 @click.option(
     "--protocol",
     type=click.IntRange(min=1, max=3),
-    help="Initial protocol version. Choose 3, unless nodes or auditors still have release 0.5.0 or an earlier one.  [default: 2]",
+    help="Initial protocol version. Choose 3, unless nodes or auditors still have release 0.5.0 or an earlier one.  [default: 2, and 3 with --single-server]",
 )
 @click.option(
     "--time-ms",
@@ -136,6 +162,7 @@ network.add_command(upgrade)
 @file_option("--out", help="File to write; must not exist.")
 @click.option("--dry-run", is_flag=True, help="Print the genesis without signing or writing it.")
 @passphrase_file_option
+@click.option("--no-passphrase", is_flag=True, help="With --single-server: store the new keys unencrypted.")
 @data_dir_option
 @json_option
 def init(
@@ -154,8 +181,14 @@ def init(
     passphrase_file: Path | None,
     data_dir: DataDir,
     as_json: bool,
+    single_server: bool = False,
+    public_url: str | None = None,
+    no_passphrase: bool = False,
 ) -> None:
     """Create and sign the genesis file of a new network.
+
+    One organisation needs only --name and --single-server, and then runs `facechain node start`. Several name
+    their keys with --admin and --producer.
 
     By default, more than half of the administrators must agree on roles and checkpoints, so that two groups
     of them cannot decide differently. Use --param quorum=N to require more. With fewer than three
@@ -164,36 +197,75 @@ def init(
     The key of --reserve-producer can restart the chain when no other producer is left. Keep it and its
     passphrase offline.
     """
-    from ...consensus.base.errors import DecodeError
-    from ...node.settings.genesis_file import draft_genesis
     from ...node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
 
-    _check_options(producers, out, dry_run=dry_run)
-    version = protocol or DEFAULT_VERSION
-    try:
-        document = draft_genesis(
+    version = protocol or (RECOMMENDED_VERSION if single_server else DEFAULT_VERSION)
+    draft = partial(
+        _draft,
+        _GenesisOptions(
             name=name,
-            administrators=_keys(data_dir, "--admin", admins),
-            producers=_keys(data_dir, "--producer", (*producers, *([reserve] if reserve else ()))),
-            submitters=_keys(data_dir, "--submitter", submitters),
-            params=_params(
-                preset, params, administrators=len(admins), producers=len(producers), version=version
-            ),
+            reserve=reserve,
+            submitters=submitters,
+            preset=preset,
+            params=params,
             version=version,
-            time_ms=time.time_ns() // 1_000_000 if time_ms is None else time_ms,
-        )
-    except DecodeError as error:
-        raise UsageError(error.what, expected=error.expected, got=error.got) from error
-    if dry_run or out is None:
-        click.echo(document.encode(), nl=False)
+            time_ms=time_ms,
+        ),
+        data_dir,
+    )
+    if single_server:
+        _refuse_given({"--admin": admins, "--producer": producers, "--out": out}, "cannot be used with")
+        passphrases = None if no_passphrase else Passphrases(file=passphrase_file)
+        init_single_server(data_dir, name, public_url, draft, passphrases, dry_run=dry_run, as_json=as_json)
     else:
-        _report(_sign_and_write(document, out, admins, data_dir, passphrase_file), as_json=as_json)
-    _warn_of_quorum(document.genesis)
+        _refuse_given({"--public-url": public_url, "--no-passphrase": no_passphrase}, "needs")
+        _check_options(admins, producers, out, dry_run=dry_run)
+        document = draft(admins, producers)
+        if dry_run or out is None:
+            click.echo(document.encode(), nl=False)
+        else:
+            _report(_sign_and_write(document, out, admins, data_dir, passphrase_file), as_json=as_json)
+        _warn_of_quorum(document.genesis)
     if version < RECOMMENDED_VERSION:
         say(
             f"note: --protocol {RECOMMENDED_VERSION} is recommended, because under version {version} nobody can undo "
             "the withdrawals of a stolen key"
         )
+
+
+def _draft(
+    options: _GenesisOptions, data_dir: DataDir, admins: Sequence[str], producers: Sequence[str]
+) -> GenesisDocument:
+    """Return the unsigned genesis of a network with these administrators and producers."""
+    from ...consensus.base.errors import DecodeError
+    from ...node.settings.genesis_file import draft_genesis
+
+    reserve, version = [options.reserve] if options.reserve else [], options.version
+    try:
+        return draft_genesis(
+            name=options.name,
+            administrators=_keys(data_dir, "--admin", admins),
+            producers=_keys(data_dir, "--producer", (*producers, *reserve)),
+            submitters=_keys(data_dir, "--submitter", options.submitters),
+            params=_params(
+                options.preset,
+                options.params,
+                administrators=len(admins),
+                producers=len(producers),
+                version=version,
+            ),
+            version=version,
+            time_ms=time.time_ns() // 1_000_000 if options.time_ms is None else options.time_ms,
+        )
+    except DecodeError as error:
+        raise UsageError(error.what, expected=error.expected, got=error.got) from error
+
+
+def _refuse_given(options: Mapping[str, object], relation: str) -> None:
+    """Refuse the first of `options` that has a value. `relation` says how it relates to --single-server."""
+    for option, value in options.items():
+        if value:
+            raise UsageError(f"{option} {relation} --single-server", advice=f"leave out {option}")
 
 
 def _sign_and_write(
@@ -374,8 +446,15 @@ def _role_rows(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, o
     return rows + [(grant.role.label, grant.subject.hex()) for grant in genesis.grants]
 
 
-def _check_options(producers: Sequence[str], out: Path | None, *, dry_run: bool) -> None:
-    """Check --producer and --out early, so that a mistake is reported before a passphrase is requested."""
+def _check_options(
+    admins: Sequence[str], producers: Sequence[str], out: Path | None, *, dry_run: bool
+) -> None:
+    """Check the keys and --out early, so that a mistake is reported before a passphrase is requested."""
+    if not admins:
+        raise UsageError(
+            "a network needs at least one administrator",
+            advice="add --single-server to have all keys made, or name a key with --admin",
+        )
     if not producers:
         raise UsageError(
             "a network needs at least one producer to mine its blocks", advice="name a key with --producer"

@@ -21,6 +21,8 @@ from .hidden_images import picture
 from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
+    from ...consensus.params import Genesis
+    from ...node.client.witnessing.node_witness import NodeWitness
     from ...node.service import NodeKeys
     from ...node.settings.config import NodeConfig
 
@@ -93,7 +95,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
     The first start needs --genesis: the file that defines the network, or a node's URL with --network-id. Get
     them from the network's operators, or create a network with `facechain network init`. To try things out,
-    `facechain testnet up` is quicker.
+    `facechain testnet up` is quicker. After `network init --single-server`, no option is needed.
 
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
@@ -107,7 +109,7 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
         click.echo(render_config(settings), nl=False)
         return
     with acting_for_owner(settings.data_dir, everywhere=True):
-        _run(settings, Passphrases(file=passphrase_file))
+        _run(settings, Passphrases(file=passphrase_file, typed=[]))
 
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
@@ -122,15 +124,40 @@ def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     config.layout.create()
     genesis = obtain_genesis(config)
     keys = _keys(config, passphrases)
+    witness = _witness(config, genesis, keys, passphrases)
     marking = MarkingClients(config, genesis.network_id)
     if is_certificate_named(config):
         marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
     warn_of_share(config.layout.store)
     try:
-        run_node(config, genesis, keys, register=register, marking=marking)
+        run_node(config, genesis, keys, register=register, marking=marking, witness=witness)
     finally:
         flush_log()
+
+
+def _witness(
+    config: NodeConfig, genesis: Genesis, keys: NodeKeys, passphrases: Passphrases
+) -> NodeWitness | None:
+    """Return the witness that the setting `witness_key` asks for, if any."""
+    if config.witness_key is None:
+        return None
+    from ...node.client.submitting.statement_signing import Author
+    from ...node.client.witnessing.node_witness import NodeWitness
+
+    if config.api_detect_only:
+        raise UsageError(
+            "witness_key needs the whole API, which api_detect_only turns off",
+            advice="remove one of the two settings",
+        )
+    key = open_key(config.layout, config.witness_key, passphrases)
+    return NodeWitness(
+        Author(key=key, network_id=genesis.network_id),
+        config.layout,
+        depth=config.witness_depth,
+        publisher=None if keys.mining is None else keys.mining.public,
+        publisher_name=config.author_name,
+    )
 
 
 def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:

@@ -81,7 +81,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     if age < 0 and (content.get("clock") or {}).get("state", "ok") != "ok":
         behind, dated = "stalled", f"dated {timedelta(seconds=-age)} in the future"
     checkpoint = content.get("checkpoint")
-    missing = content.get("missing_files")
+    missing, witness = content.get("missing_files"), content.get("witness")
     return [
         ("network", f"{content['name']} {content['network_id']}"),
         ("height", f"{content['height']}, {behind}"),
@@ -94,6 +94,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
         ),
         ("published files", "not counted" if missing is None else f"{missing['count']:,} missing"),
         ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
+        *([] if witness is None else [("witness", f"{witness['state']}: {witness['text']}")]),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
         ("version", content["version"]),
     ]

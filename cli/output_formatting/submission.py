@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from ...node.client.base.links import is_local_link
 from ..common.output import columns, facts
 
 if TYPE_CHECKING:
@@ -59,6 +60,11 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         yield "missing", ", ".join(receipt.missing)
     if receipt.link is not None:
         yield "link", receipt.link
+        if is_local_link(receipt.link):
+            yield (
+                "note",
+                "the link works on this machine only, until the node's setting public_url has a public address",
+            )
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:

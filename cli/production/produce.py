@@ -14,7 +14,7 @@ from ..common.declared_model_options import model_options
 from ..common.final_wait import Wait, await_final, final_wait_options
 from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
 from ..common.generator_options import batch_seed, report_ingest_statistics, seed_option
-from ..common.key_files_and_passphrases import available_keys, ledger_key_info
+from ..common.key_files_and_passphrases import default_key, ledger_key_info
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -237,7 +237,7 @@ class _ProducerOptions:
         ],
     },
     epilog=examples(
-        "facechain produce --generator portraits --title 'Test people' --out batch/ --key alice --wait 1",
+        "facechain produce --generator portraits --title 'Test people' --wait final",
         "facechain produce --generator portraits --every 10m --no-objects --out batches/ --key alice",
         "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
     ),
@@ -257,8 +257,7 @@ class _ProducerOptions:
 )
 @path_option(
     "--out",
-    required=True,
-    help="Batch folder to write. With --every or --batches, the folder for all of them.",
+    help="Batch folder to write. With --every or --batches, the folder for all of them.  [default: named after --title]",
 )
 @title_option
 @schedule_options
@@ -381,7 +380,7 @@ class _ProducerOptions:
     default=None,
     metavar="NAME",
     envvar="FACECHAIN_KEY",
-    help="Key to sign with: its name, or the path of a key file. Not needed with --no-submit.",
+    help="Key to sign with: its name, or the path of a key file. [default: a single server's publisher, or the only key]",
 )
 @passphrase_file_option
 @api_option
@@ -399,7 +398,7 @@ class _ProducerOptions:
 def produce(
     *,
     making: _ProducerOptions,
-    out: Path,
+    out: Path | None,
     schedule: Schedule,
     submit: bool,
     key: str | None,
@@ -417,6 +416,9 @@ def produce(
     waits while the node is down or a disk or quota is full.
     """
     asked, receipt = making.asked, None
+    out = _folder_of_title(asked.title) if out is None else out
+    if submit and key is None:
+        key = default_key(target.data_dir, other_way="--no-submit")
     _check_options(asked, submit=submit, key=key, data_dir=target.data_dir)
     given = {
         "--seed": asked.seed is not None,
@@ -450,6 +452,17 @@ def produce(
     _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
     if receipt is not None and wait is Wait.FINAL:
         await_final(target, [receipt])
+
+
+def _folder_of_title(title: str | None) -> Path:
+    """Return the default of --out. It is the same each time, so that the same command continues a stopped run."""
+    from ...node.client.base.title_folders import folder_of_title
+
+    if title is None:
+        raise UsageError("the batch has no folder", advice="add --title TEXT, or --out FOLDER")
+    if (name := folder_of_title(title)) is None:
+        raise UsageError(f"no folder can be named after the title {title!r}", advice="add --out FOLDER")
+    return Path(name)
 
 
 @contextmanager
@@ -634,13 +647,9 @@ def _report(
 
 
 def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir") -> None:
-    """Reject a missing signing key or a malformed --model-statement, before time is spent on generating images."""
+    """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
     from ...gan.provenance_records import is_statement_id
 
-    if submit and key is None:
-        raise UsageError(
-            "no key to sign with", advice=f"add --key NAME, or --no-submit; {available_keys(data_dir)}"
-        )
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if asked.no_objects and not submit:

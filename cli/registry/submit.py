@@ -9,7 +9,7 @@ import click
 
 from ..common.declared_model_options import model_options
 from ..common.final_wait import Wait, await_final, final_wait_options
-from ..common.key_files_and_passphrases import only_key
+from ..common.key_files_and_passphrases import default_key
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -72,7 +72,7 @@ __all__ = (
     metavar="NAME",
     envvar="FACECHAIN_KEY",
     show_envvar=True,
-    help="Key to sign with: its name, or the path of a key file.  [default: the only key of the data directory]",
+    help="Key to sign with: its name, or the path of a key file.  [default: a single server's publisher, or the only key]",
 )
 @click.option(
     "--unpublished",
@@ -152,7 +152,7 @@ def submit(
         return
     submitted = submit_batch_folder(
         batch,
-        key=only_key(target.data_dir) if key is None else key,
+        key=default_key(target.data_dir) if key is None else key,
         target=target,
         wait=int(wait),
         private=private,

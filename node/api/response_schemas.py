@@ -164,7 +164,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
             "stale_tip", "missing_files", "mining_waits",
-            "sole_producer", "public_url",
+            "sole_producer", "public_url", "mined_recent_blocks", "witness",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
@@ -182,6 +182,8 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             mempool=record(statements=NUMBER, bytes=NUMBER),
             mining=FLAG,
             sole_producer=FLAG,
+            mined_recent_blocks=FLAG,
+            witness=maybe(record(state=TEXT, text=TEXT)),
             hash_rate=REAL,
             mining_waits=maybe(record(reason=TEXT, cure=TEXT)),
             mining_failure=maybe(TEXT),

@@ -54,6 +54,15 @@ def mines_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
     return all(child.producer == key for node in recent for child in node.children())
 
 
+def has_mined_recent_blocks(tip: HeaderNode, key: bytes, producers: Collection[bytes]) -> bool:
+    """Return whether `key` signed every recent block, so that no other producer seems to be at work.
+
+    `producers` are the keys that may sign the next block. Blocks of other keys are ignored, because a rotated or
+    revoked key can continue no chain.
+    """
+    return key in producers and recent_producer_keys(tip, ()).intersection(producers) <= {key}
+
+
 def turn_ms(tip_hash: bytes, key: bytes, others: Iterable[bytes], *, spacing_ms: int) -> int:
     """Return how long producer `key` waits before mining on top of `tip_hash`, so that producers start in turn.
 

@@ -15,7 +15,7 @@ import json
 import os
 import re
 import textwrap
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,6 +37,7 @@ from .value_types import (
     ENDPOINT,
     FLAG,
     KEY,
+    KEY_NAME,
     NETWORK_ID,
     ORIGIN,
     PATH,
@@ -202,6 +203,21 @@ class NodeConfig:
         kind=FLAG,
         about="whether a miner with `peers` waits until it has caught up with one of them, after a restore or the loss of its store",
     )
+    witness_key: str | None = _setting(
+        None,
+        KEY,
+        "an administrator's key with which the node itself votes for checkpoints; a thief of the server then has that key too",
+    )
+    witness_depth: int = _setting(
+        6,
+        whole(0, HEIGHT_MAX),
+        "how many blocks must follow a block before `witness_key` votes for it; lower it only if a single producer mines",
+    )
+    author_name: str = _setting(
+        "",
+        KEY_NAME,
+        "the name under which this machine publishes. `produce` and `submit` then sign with `mining_key` by default, and `witness_key` proposes the name for that key if it has none",
+    )
     minimum_chainwork: int = _setting(
         0, CHAINWORK, "the node does not store a chain of headers with less total work than this"
     )
@@ -349,11 +365,19 @@ def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple
     return config.c2pa_trust, config.c2pa_tsa_trust
 
 
-def render_config(config: NodeConfig) -> str:
-    """Return the node's settings as the text of a TOML configuration file. Unset settings are commented out."""
+def publishing_key(data_dir: DataDir) -> str | None:
+    """Return the key with which a data directory's settings publish under `author_name`, if they have that name."""
+    if not data_dir.config_file.exists():
+        return None
+    config = load_config(overrides={"data_dir": str(data_dir.root)}, config_file=data_dir.config_file)
+    return config.mining_key if config.author_name else None
+
+
+def render_config(config: NodeConfig, names: Iterable[str] = SETTINGS) -> str:
+    """Return the settings `names` as the text of a TOML configuration file. Unset settings are commented out."""
     lines: list[str] = []
-    for key, setting in SETTINGS.items():
-        value = getattr(config, key)
+    for key in names:
+        setting, value = SETTINGS[key], getattr(config, key)
         lines += (f"# {line}" for line in textwrap.wrap(setting.metadata["about"], COMMENT_COLUMNS))
         lines.append(
             f"# {key} =" if value is None else f"{key} = {_toml(setting.metadata['kind'].write(value))}"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import unicodedata
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -62,6 +63,11 @@ class Endpoint:
                 return cls(host=str(IPv6Address(host)), port=PEER_PORT)
         lacks_port = host.endswith("]") or (":" not in host and not host.isdigit())
         return cls.parse(f"{host}:{PEER_PORT}" if lacks_port else host)
+
+    def from_this_machine(self) -> Self:
+        """Return the address at which this machine reaches a server that listens on this one, which may be a wildcard."""
+        loopback = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - nothing listens here
+        return type(self)(host=loopback.get(self.host, self.host), port=self.port)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
@@ -302,6 +308,20 @@ def _public_address(text: str) -> str:
     return text.rstrip("/")
 
 
+def _key_name(text: str) -> str:
+    """Return a key's display name in the form that the chain accepts. It may be empty."""
+    from ...consensus.audit.key_names import with_name  # noqa: PLC0415 - few settings files have a name
+    from ...consensus.base.errors import DecodeError  # noqa: PLC0415 - as above
+
+    name = unicodedata.normalize("NFKC", " ".join(text.split()))
+    try:
+        if text:
+            with_name(name, "")
+    except DecodeError as error:
+        raise ValueError(text) from error
+    return name
+
+
 def _command(text: str) -> str:
     if text and not shlex.split(text):
         raise ValueError(text)
@@ -337,6 +357,7 @@ PATTERN: Final = parsed(
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin, _origin_fault)
 URL: Final = parsed("an http or https URL", _web_address)
 PUBLIC_URL: Final = parsed("a URL such as https://node.example.org, without a password", _public_address)
+KEY_NAME: Final = parsed("a name of at most 64 letters, digits, spaces and any of -.,&'()+/", _key_name)
 URLS: Final = parsed(
     "an http or https URL, or several separated by spaces",
     lambda text: " ".join(map(_web_address, text.split())),

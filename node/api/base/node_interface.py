@@ -7,6 +7,7 @@ sync progress, mining status, events and the submission of statements.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -34,6 +35,19 @@ class Registrar(Protocol):
         token is `token`. The receipt's field `resubmission` says whether the same batch was submitted before.
         Errors for the client are raised as `ApiProblem`.
         """
+        ...
+
+
+class WitnessPort(Protocol):
+    """A witness that runs in the node's process. It holds the administrator's key, and is a client of the node's API."""
+
+    @property
+    def status(self) -> dict[str, str]:
+        """The `state` and the `text` of its last report."""
+        ...
+
+    def running(self, api: str, token: str) -> AbstractAsyncContextManager[None]:
+        """Return a context in which it votes through the API at the URL `api`."""
         ...
 
 
@@ -91,6 +105,10 @@ class RuntimeStatus:
     mining: bool
     sole_producer: bool = False
     """Whether this node is mining and no key other than its own is allowed to produce the next block."""
+    mined_recent_blocks: bool = False
+    """Whether this node is mining, and no other key that may still mine has signed one of the recent blocks."""
+    witness: dict[str, str] | None = None
+    """The last report of the witness in this node's process, or None if the node has none."""
     may_mine: bool = True
     """False if the miner found that its key may not sign the next block."""
     mining_waits: bool = False

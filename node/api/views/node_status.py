@@ -60,6 +60,8 @@ def live_status(node: NodePort) -> JsonObject:
         "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
         "mining": status.mining,
         "sole_producer": status.sole_producer,
+        "mined_recent_blocks": status.mined_recent_blocks,
+        "witness": status.witness,
         "hash_rate": status.hash_rate,
         "mining_waits": {"reason": WAITING, "cure": OVERRIDE} if status.mining_waits else None,
         "mining_failure": status.mining_failure,

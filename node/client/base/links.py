@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from ....media.dataset.link import BatchLink, is_public_address, parse_link
 from .errors import NotFoundError, UsageError
@@ -19,6 +21,16 @@ async def batch_link(client: NodeApi, batch_id: bytes) -> BatchLink:
     public = status.content.get("public_url")
     node = public.rstrip("/") if isinstance(public, str) and is_public_address(public) else client.api
     return BatchLink(node=node, batch=batch_id, network=status.network_id)
+
+
+def is_local_link(link: str) -> bool:
+    """Return whether a link or a node's URL leads to the machine on which it is opened, and so is useless elsewhere."""
+    host = (urlsplit(link).hostname or "").rstrip(".")
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.rpartition(".")[2] == "localhost"
+    return address.is_loopback or address.is_unspecified
 
 
 def read_link(text: str) -> BatchLink:

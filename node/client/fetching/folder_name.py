@@ -1,26 +1,22 @@
-"""Names the folder of a fetched batch after its title. A title is a stranger's text, so only its words are used."""
+"""Names the folder of a fetched batch after its title."""
 
 from __future__ import annotations
 
 import os
-import re
-import unicodedata
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
-from ..base.hash_parsing import SHORT_ID_DIGITS, parse_short_id
+from ..base.hash_parsing import SHORT_ID_DIGITS
+from ..base.title_folders import folder_of_title, words_of_title
 from .data_set_files import holds_fetched, registration_of
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import RegisteredBatch
-
-NAME_CHARACTERS_MAX: Final = 50
-"""At four bytes each, this leaves room for an id within the 255 bytes of a file name."""
 
 
 def default_folder(batch: RegisteredBatch) -> Path:
@@ -38,11 +34,8 @@ def default_folder(batch: RegisteredBatch) -> Path:
 
 def folder_names(title: str | None, batch: bytes) -> Iterator[str]:
     """Yield the names for a batch's folder, best first and without end."""
-    letters = unicodedata.normalize("NFKC", title or "").lower()
-    words = "".join(letter if unicodedata.category(letter)[0] in "LMN" else "-" for letter in letters)
-    name = re.sub("-+", "-", words).strip("-")[:NAME_CHARACTERS_MAX].rstrip("-")
-    if name and parse_short_id(name) is None:  # a folder of that name would be audited instead of the id
+    if name := folder_of_title(title or ""):
         yield name
-    name = f"{name or 'batch'}-{batch.hex()[:SHORT_ID_DIGITS]}"
+    name = f"{words_of_title(title or '') or 'batch'}-{batch.hex()[:SHORT_ID_DIGITS]}"
     yield name
     yield from (f"{name}-{number}" for number in count(2))

@@ -37,10 +37,26 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
         ) from error
     roles, proposals = await client.roles(None), await client.proposals()
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
-        raise UsageError(f"--name applies only to a new role, and this key already has the role {role}")
+        raise UsageError(
+            f"--name applies only to a new role, and this key already has the role {role}",
+            advice="revoke its role submitter, and then grant that role again with --name",
+        )
     if (other := _confusable_name(name, subject, roles, proposals)) is not None:
         raise UsageError(f"the name {name!r} could be confused with {other!r}", advice="choose another name")
     return found
+
+
+async def role_for_name(client: NodeApi, role: str, subject: bytes) -> str:
+    """Return the role to grant so that the key `subject` has `role` and gets a name.
+
+    Only the grant of a new role gives a name. A key that is a producer already, such as a founder's, therefore gets
+    the role submitter, which adds no right.
+    """
+    roles = await client.roles(None)
+    is_producer = any(
+        (entry.role, entry.key, entry.held) == ("producer", subject, True) for entry in roles.entries
+    )
+    return "submitter" if role == "producer" and is_producer else role
 
 
 async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:

@@ -20,11 +20,23 @@ if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
     from ..base.checkpoint_status import Checkpoints
     from ..base.low_level_client import NodeApi
+    from ..base.responses import NodeStatus
     from ..submitting.statement_signing import Author
 
 RETRY_SECONDS: Final = 1.0
 """The delay before reconnecting after the node's event stream ends or fails."""
 HASH_DIGITS: Final = 16
+CUT_OFF: Final = (
+    "the node has no peers and has not mined the recent blocks, so the others may be on another chain"
+)
+
+
+def may_be_cut_off(status: NodeStatus) -> bool:
+    """Return whether a node has no peers, although other nodes take part in mining.
+
+    A vote on such a node is safe, but its block is likely to go stale, and the key must then wait for the others.
+    """
+    return not status.content.get("peers") and not status.content.get("mined_recent_blocks")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,10 +108,12 @@ class Witness:
         checkpoint_status = await self._client.checkpoints()
         if status.syncing:
             return self._report("waiting", "the node is still syncing")
+        if status.content.get("mining_waits"):
+            return self._report("waiting", "the node was restored, and has not caught up with a peer yet")
         if key not in checkpoint_status.administrators:
             return self._report("waiting", f"{key.hex()} is not an administrator's key")
-        if checkpoint_status.quorum > 1 and not status.content.get("peers"):
-            return self._report("waiting", "the node has no peers, so the others may be on another chain")
+        if checkpoint_status.quorum > 1 and may_be_cut_off(status):
+            return self._report("waiting", CUT_OFF)
         if status.network_id not in self._signers:
             self._signers[status.network_id] = CheckpointSigner.of(
                 self._data_dir, self._author.key, status.network_id

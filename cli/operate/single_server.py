@@ -1,0 +1,69 @@
+"""`facechain network init --single-server` prepares a data directory, and says what to keep safe."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from typing import TYPE_CHECKING
+
+import click
+
+from ...node.settings.data_dir import default_data_dir
+from ..common.options import is_typed
+from ..common.output import emit, facts, say
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from ...node.settings.data_dir import DataDir
+    from ...node.settings.genesis_file import GenesisDocument
+    from ..common.key_files_and_passphrases import Passphrases
+
+
+def init_single_server(
+    data_dir: DataDir,
+    name: str,
+    public_url: str | None,
+    draft: Callable[[Sequence[str], Sequence[str]], GenesisDocument],
+    passphrases: Passphrases | None,
+    *,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Create the keys, the genesis and the settings. Without `passphrases`, the keys are not encrypted.
+
+    `draft` returns the unsigned genesis for the given administrators and producers.
+    """
+    from ...node.client.base.links import is_local_link
+    from ...node.settings.single_server import ADMIN_KEY, PUBLISHER_KEY, SingleServer
+
+    server = SingleServer.plan(data_dir, name=name, public_url=public_url or "")
+    document = draft([server.admin.public.hex()], [server.publisher.public.hex()])
+    if dry_run:
+        click.echo(document.encode(), nl=False)
+        return
+    passphrase = None if passphrases is None else passphrases.new(f"{ADMIN_KEY} and key {PUBLISHER_KEY}")
+    document, config = server.write(document, passphrase), server.config
+    content = {**json.loads(document.encode()), "complete": True}
+    content |= {"data_dir": str(config.data_dir), "public_url": config.public_url or None}
+    rows = (
+        ("network", document.genesis.name),
+        ("network id", document.genesis.network_id.hex()),
+        ("data directory", config.data_dir),
+    )
+    emit(content, as_json=as_json, lines=facts(rows))
+    if passphrase is None:
+        say(
+            "Copy keys/ and genesis.json from that directory to a safe place offline. The keys have no passphrase."
+        )
+    else:
+        say("Copy keys/ and genesis.json from that directory, and the passphrase, to a safe place offline.")
+    say("This server holds the only administrator's key, so a thief of it gets the whole network.")
+    if not config.public_url or is_local_link(config.public_url):
+        say("Links work on this machine only, until public_url in config.toml has a public address.")
+    start = ["facechain", "node", "start"]
+    if is_typed("data_dir") and config.data_dir != default_data_dir():
+        start += ["--data-dir", str(config.data_dir)]
+    if passphrases is not None and is_typed("passphrase_file"):
+        start += ["--passphrase-file", str(passphrases.file)]
+    say(f"Next, run: {shlex.join(start)}")

@@ -1,0 +1,93 @@
+"""Creates the data directory of a network that one organisation runs on one server.
+
+The directory gets two keys. The administrator's key votes for checkpoints and grants roles, and the publisher's key
+mines and registers images. They differ so that the first can leave the server when the network grows, while the
+second stays the author of all earlier batches.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Final, Self
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from ...consensus.base.signing import LedgerKey
+from ...media.files.atomic_write import write_file
+from ..keys.keystore import Keystore
+from .config import SETTINGS, NodeConfig, SettingsError, render_config
+from .data_dir import DataDir, DataDirError
+from .genesis_file import GenesisDocument, write_document
+
+ADMIN_KEY: Final = "admin"
+PUBLISHER_KEY: Final = "publisher"
+WITNESS_DEPTH: Final = 0
+"""No block of a network's only miner goes stale, and a block is on disk before the witness hears of it."""
+
+_WRITTEN_SETTINGS: Final = ("public_url", "author_name", "mine", "mining_key", "witness_key", "witness_depth")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SingleServer:
+    """The keys and settings of a new single server, which are only in memory until `write` is called."""
+
+    config: NodeConfig
+    admin: LedgerKey
+    publisher: LedgerKey
+
+    @classmethod
+    def plan(cls, data_dir: DataDir, *, name: str, public_url: str) -> Self:
+        """Generate the keys and choose the settings. `public_url` may be empty.
+
+        Raises:
+            SettingsError: the name cannot be an author's, or the URL is invalid.
+            DataDirError: the directory already has a network, settings, or a key of one of the two names.
+        """
+        config = NodeConfig(
+            data_dir=data_dir.root.absolute(),
+            public_url=_checked("public_url", public_url, "--public-url"),
+            author_name=_checked("author_name", name, "--name is also the author's name, so it"),
+            mine=True,
+            mining_key=PUBLISHER_KEY,
+            witness_key=ADMIN_KEY,
+            witness_depth=WITNESS_DEPTH,
+        )
+        _check_unused(data_dir)
+        admin, publisher = (LedgerKey(Ed25519PrivateKey.generate()) for _ in range(2))
+        return cls(config=config, admin=admin, publisher=publisher)
+
+    def write(self, draft: GenesisDocument, passphrase: bytes | None) -> GenesisDocument:
+        """Sign the genesis `draft`, write it with the keys and settings, and return it.
+
+        No file is replaced. After a failure, the files that were written are removed, so that the caller can try again.
+        """
+        document = draft.signed(self.admin)
+        document.complete()
+        layout = self.config.layout.create()
+        with ExitStack() as undo:
+            for name, key in ((ADMIN_KEY, self.admin), (PUBLISHER_KEY, self.publisher)):
+                undo.callback(Keystore(layout.keys).add(name, key, passphrase).path.unlink)
+            settings = render_config(self.config, _WRITTEN_SETTINGS)
+            write_file(layout.config_file, settings.encode(), replace=False)
+            undo.callback(layout.config_file.unlink)
+            write_document(layout.genesis_file, document)
+            undo.pop_all()
+        return document
+
+
+def _checked(setting: str, text: str, subject: str) -> str:
+    kind = SETTINGS[setting].metadata["kind"]
+    try:
+        return str(kind.read(text))
+    except ValueError as error:
+        raise SettingsError(f"{subject} must be {kind.expected}, not {text[:80]!r}") from error
+
+
+def _check_unused(data_dir: DataDir) -> None:
+    keystore = Keystore(data_dir.keys)
+    keys = (keystore.path(name) for name in (ADMIN_KEY, PUBLISHER_KEY))
+    for path in (data_dir.genesis_file, *data_dir.store.glob("*.mdb"), data_dir.config_file, *keys):
+        if os.path.lexists(path):
+            raise DataDirError(f"{path} already exists, and is never replaced; choose another --data-dir")
