@@ -1,8 +1,9 @@
 """Runs real witnesses and two real, paced miners with the standard block interval, through partitions and load.
 
-A run has up to three parts. In the *storm*, the network is split between its miners again and again while images
+A run has up to four parts. In the *storm*, the network is split between its miners again and again while images
 are registered, so witnesses vote for blocks that go stale. Then come single registrations on an idle network, and a
-lasting load. No two conflicting blocks may ever have a quorum, and each later registration must be final in time.
+lasting load. A run may end with a *separation*, in which each miner is without peers for so long that its witnesses
+vote all the same. No two conflicting blocks may ever have a quorum, and each later registration must be final in time.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import tempfile
 from collections import Counter, defaultdict
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import pairwise
+from itertools import combinations, pairwise
 from pathlib import Path
 from typing import Final
 from unittest.mock import patch
@@ -22,6 +23,7 @@ from facechain.consensus.chain import UNLIMITED_REORG
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from facechain.node.mining.controller import MinerController
 from facechain.node.mining.pacing import BURST_BLOCKS
+from facechain.node.mining.staggered_start import RECENT_BLOCKS
 from facechain.node.peers import dialer
 from facechain.node.service import SystemClock
 from facechain.node.settings.network_presets import PRESETS, STANDARD
@@ -55,6 +57,9 @@ class Plan:
     """How many of the two other nodes stay with the first miner in a partition; one of these is drawn."""
     idle_registrations: int = 0
     loaded_seconds: float = 0
+    separations: int = 0
+    has_one_server: bool = False
+    """Whether all witnesses are beside the first miner, so that it makes blocks final without any peer."""
 
     @property
     def quorum(self):
@@ -62,7 +67,7 @@ class Plan:
 
     @classmethod
     def of_seed(cls, seed):
-        """Go through two to four administrators, both depths, and networks with and without an old witness."""
+        """Go through two to four administrators, both depths, an old witness or none, and one server or several."""
         return cls(
             administrators=2 + seed % 3,
             depth=(MARGIN_BLOCKS, 1)[seed % 2],
@@ -70,6 +75,8 @@ class Plan:
             partitions=3,
             idle_registrations=3,
             loaded_seconds=1_200,
+            separations=1,
+            has_one_server=seed % 4 in {1, 2} and seed % 5 != 0,
         )
 
 
@@ -105,7 +112,7 @@ class Search:
 
 
 class WitnessedWorld(World):
-    """Four nodes, of which the first two mine. Each administrator has a witness beside a node of their own."""
+    """Four nodes, of which the first two mine. Each administrator has a witness, usually beside a node of their own."""
 
     def __init__(self, number, sink=None, plan=None):
         self.plan = plan or Plan.of_seed(number)
@@ -124,6 +131,7 @@ class WitnessedWorld(World):
         self.votes = defaultdict(set)
         """By height and block hash, the keys that signed a vote."""
         self.slowest = Counter()
+        self.without_peers = Counter()
         self._parents = {}
         self._sequences = Counter()
         self._final_at = {}
@@ -136,6 +144,8 @@ class WitnessedWorld(World):
                 self._partition()
             self._idle()
             self._load()
+            for _ in range(self.plan.separations):
+                self._separate()
             for node in self.nodes:
                 node.bury()
 
@@ -161,7 +171,8 @@ class WitnessedWorld(World):
                 "is_old": number < self.plan.old_witnesses,
                 "on_vote": self._on_vote,
             }
-            self.nodes[number].spawn(run_witness(self.nodes[number], key, folder, **how), "witness")
+            node = self.nodes[0 if self.plan.has_one_server else number]
+            node.spawn(run_witness(node, key, folder, **how), "witness")
         self._pass(200)
 
     def _pass(self, seconds):
@@ -231,12 +242,41 @@ class WitnessedWorld(World):
         for _ in range(draw.randint(0, 4)):
             self.events.after(draw.uniform(0, seconds / 2), partial(self._register, draw.randrange(MINERS)))
         self._pass(seconds)
+        self._mend(pairs)
+
+    def _separate(self):
+        """Cut both miners off from everybody, until each has mined all recent blocks of its own branch."""
+        pairs = [(a, b) for a, b in combinations(self.nodes, 2) if a in self.nodes[:MINERS]]
+        self.events.note("separate")
+        self.faults += 1
+        for pair in pairs:
+            self.network.cut(*pair, reset=True)
+        enough = max(node.chain.tree.tip.height for node in self.nodes) + RECENT_BLOCKS
+        while min(node.chain.tree.tip.height for node in self.nodes[:MINERS]) < enough:
+            self._pass(60)
+        before = sum(map(len, self.votes.values()))
+        registered, _ = (self._register(number) for number in range(MINERS))
+        if self.plan.has_one_server:
+            self._wait_until_final(registered, LOADED_SECONDS_MAX)
+            self.without_peers["final_without_peers"] += 1
+        else:
+            self._pass(LOADED_SECONDS_MAX)
+        votes = sum(map(len, self.votes.values())) - before
+        if not votes:
+            raise Violation("no witness voted beside a node that had mined all recent blocks")
+        self.without_peers["votes_without_peers"] += votes
+        self._mend(pairs)
+
+    def _mend(self, pairs):
+        """End a partition, and require that checkpoints go on."""
         for pair in pairs:
             self.network.mend(*pair)
         self.events.note("mend")
         end = self.events.now + RECOVERY_SECONDS_MAX
         while len({node.tip for node in self.nodes}) > 1 and self.events.now < end:
             self._pass(10)
+        if len({node.tip for node in self.nodes}) > 1:
+            raise Violation(f"the nodes have not agreed on a chain after a partition: {self.heights()}")
         self._wait_until_final(self._register(), RECOVERY_SECONDS_MAX)
 
     @property
@@ -290,4 +330,5 @@ class WitnessedWorld(World):
             witnessed_partitions=self.faults,
             votes=sum(map(len, self.votes.values())),
             stale_votes=sum(len(self.votes[at]) for at in stale),
+            **self.without_peers,
         )
