@@ -3,6 +3,7 @@
 #   docker build -f docker/Dockerfile --target generator -t facechain:generator .
 #   docker build -f docker/Dockerfile --target producer  -t facechain:producer  .
 # The generator adds what `facechain produce` needs for portraits. Only the producer includes torch.
+# With one volume, the generator is a whole single server (docs/single-server.md).
 # PIP_ARGS may name another index, for example one with a CPU-only torch.
 # The image's version names the commit, followed by `.unchecked`. To set it exactly, pass what `facechain --version`
 # prints as FACECHAIN_BUILD_VERSION. PYTHON_IMAGE needs Python 3.11 or newer, and apt-get for the producer.

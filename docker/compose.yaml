@@ -52,6 +52,7 @@ services:
     <<: *node
     environment:
       FACECHAIN_NODE_ADVERTISE: validator1:7440
+      FACECHAIN_NODE_PUBLIC_URL: http://127.0.0.1:7441
       FACECHAIN_NODE_PEERS: validator2:7440,validator3:7440
     ports: ["127.0.0.1:7441:7441"]
     volumes: ["validator1:/data"]
@@ -60,6 +61,7 @@ services:
     <<: *node
     environment:
       FACECHAIN_NODE_ADVERTISE: validator2:7440
+      FACECHAIN_NODE_PUBLIC_URL: http://127.0.0.1:7442
       FACECHAIN_NODE_PEERS: validator1:7440,validator3:7440
     ports: ["127.0.0.1:7442:7441"]
     volumes: ["validator2:/data"]
@@ -68,6 +70,7 @@ services:
     <<: *node
     environment:
       FACECHAIN_NODE_ADVERTISE: validator3:7440
+      FACECHAIN_NODE_PUBLIC_URL: http://127.0.0.1:7443
       FACECHAIN_NODE_PEERS: validator1:7440,validator2:7440
     ports: ["127.0.0.1:7443:7441"]
     volumes: ["validator3:/data"]
@@ -83,6 +86,7 @@ services:
       args: [FACECHAIN_BUILD_VERSION]
     environment:
       FACECHAIN_NODE_ADVERTISE: producer:7440
+      FACECHAIN_NODE_PUBLIC_URL: http://127.0.0.1:7444
       FACECHAIN_NODE_PEERS: validator1:7440,validator2:7440,validator3:7440
       FACECHAIN_NODE_MINE: "true"
       FACECHAIN_NODE_MINING_KEY: producer
@@ -90,11 +94,13 @@ services:
     volumes: ["producer:/data"]
 
   # Registers 24 new portraits every 15 seconds. It ends after 100 batches, so that a forgotten network fills no disk.
+  # It uploads no files, because every node can regenerate public portraits.
   faces:
     <<: *node
     image: facechain:generator
     restart: on-failure
     command: ["produce", "--generator", "portraits", "--count", "24", "--per-person", "3", "--clusters", "4",
+              "--title", "Trial portraits", "--no-objects",
               "--every", "15s", "--batches", "100", "--keep", "3", "--out", "/data/batches", "--key", "faces"]
     healthcheck:
       disable: true

@@ -6,6 +6,7 @@
 #
 # Use a storage class with block volumes, not NFS. Mount secrets with mode 0440, since the node refuses 0644.
 # To be reached from outside the cluster, a pod needs its own service, and that address in FACECHAIN_NODE_ADVERTISE.
+# Behind an ingress, set FACECHAIN_NODE_PUBLIC_URL to its address, so that the links to batches lead there.
 # To mine, copy the StatefulSet under another name with one replica, because two nodes must not share a key.
 # Mount the key and its passphrase from a secret, and set FACECHAIN_NODE_MINE, FACECHAIN_NODE_MINING_KEY and
 # FACECHAIN_PASSPHRASE_FILE.

@@ -2,6 +2,8 @@
 
     make check-containers
 
+It also runs the container of docs/single-server.md, and proves its batch as a stranger.
+
 It uses Docker if an engine answers, and otherwise buildah, which needs root, debootstrap and iproute2. The monitoring
 profile is left out. The Kubernetes manifests are checked against
 their schema. The last line of stdout is JSON; exit code 0 means that everything passed, 5 that something is missing here.
@@ -28,6 +30,7 @@ import yaml
 
 from containers.engines import DOCKER, ROOT, Buildah, Docker, has_docker, run
 from facechain.cli.errors import ExitCode
+from facechain.media.dataset.link import parse_link
 from facechain.version import find_version
 
 NODES: Final = ("validator1", "validator2", "validator3", "producer")
@@ -75,6 +78,47 @@ def documented_audit(engine: Docker | Buildah, image_hash: str, work: Path) -> l
     return [*engine.outside, sys.executable, "-m", "facechain", *shlex.split(line), "--regenerate", "--json"]
 
 
+def documented_words(start: str) -> list[str]:
+    """Return the words of the one command in docs/single-server.md that matches `start`."""
+    text = (ROOT / "docs/single-server.md").read_text().replace("\\\n", "")
+    (line,) = re.findall(rf"^    ({start}.*)$", text, re.MULTILINE)
+    return shlex.split(line)
+
+
+def single_server_services() -> dict[str, Any]:
+    """Return the page's two `docker run` commands as services. No terminal can give them a passphrase."""
+    init, start = documented_words("docker run .* network init"), documented_words("docker run --detach")
+    image, volume = start[-1], start[start.index("--volume") + 1]
+    require(volume in init and start.count("--volume") == 1, "the single server needs more than one volume")
+    shared = {"image": image, "volumes": [volume], "environment": {"FACECHAIN_PASSPHRASE": "for the check"}}
+    after_init = {"lab-init": {"condition": "service_completed_successfully"}}
+    return {
+        "lab-init": {**shared, "command": init[init.index(image) + 1 :], "restart": "no"},
+        "lab": {**shared, "ports": ["7441"], "depends_on": after_init},
+    }
+
+
+def check_single_server(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
+    """Publish in the single server's container, and verify the fetched batch without a node."""
+    wait_for("the health check of lab", lambda: engine.is_healthy("lab"))
+    produce = documented_words("docker exec .* produce")
+    produced = engine.inside("lab", *produce[produce.index("facechain") :], "--count", "24", "--json")
+    link = parse_link(json.loads(produced.stdout)["link"])
+    require(link.node == "https://faces.example.org", f"the link is {link}")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
+    facechain, folder = (*engine.outside, sys.executable, "-m", "facechain"), work / "test-people"
+    stranger = {
+        "cwd": work,
+        "env": variables | {"FACECHAIN_DATA_DIR": str(work / "stranger"), "NO_PROXY": "*"},
+    }
+    run(*facechain, "fetch", link, "--api", engine.api("lab"), **stranger)
+    require(not engine.stop("lab"), "the single server did not stop cleanly")
+    proof = ("verify", folder, "--regenerate", "--trust-network", link.network.hex())
+    answer = run(*facechain, *proof, **stranger).stdout
+    require("Proven" in answer and "Example Lab" in answer, f"the stranger got: {answer}")
+    return {"single_server": "proven"}
+
+
 def check_network(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
     engine.up()
     for name in NODES:
@@ -117,6 +161,9 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     compose = yaml.safe_load((DOCKER / "compose.yaml").read_text())
     compose["services"] = {key: item for key, item in compose["services"].items() if "profiles" not in item}
+    services = single_server_services()
+    compose["services"] |= services
+    compose["volumes"][services["lab"]["volumes"][0].partition(":")[0]] = {}
     objects, version = check_manifests(), find_version()
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="facechain-containers-")))
@@ -126,7 +173,7 @@ def main() -> int:
         )
         say(f"building the images with {name}")
         engine.build({"PIP_ARGS": options.pip_args, "FACECHAIN_BUILD_VERSION": version})
-        found = check_network(engine, work)
+        found = check_network(engine, work) | check_single_server(engine, work)
     require(found["version"] == version, f"the image has the version {found['version']}, not {version}")
     sys.stdout.write(json.dumps({"engine": name, **found, "kubernetes_objects": objects}) + "\n")
     return ExitCode.OK

@@ -252,8 +252,13 @@ class Buildah:
             source = DOCKER / name
             target.touch()
         else:
-            source.mkdir(parents=True, exist_ok=True)
             target.mkdir(parents=True, exist_ok=True)
+            if (
+                not source.exists()
+            ):  # as in Docker, a new volume gets the owner and the mode that the image has there
+                source.mkdir(parents=True)
+                shutil.copymode(target, source)
+                os.chown(source, target.stat().st_uid, target.stat().st_gid)
         return "--bind", "-o", ",".join(options) or "rw", source, target
 
     def _as_service(self, service: Mapping[str, Any]) -> list[str]:

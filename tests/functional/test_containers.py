@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -57,6 +58,7 @@ def test_node_settings_are_understood(
     assert {peer.port for peer in config.peers} == {config.listen.port}
     assert str(config.advertise) == f"{name}:{config.listen.port}"
     assert service["ports"][0].endswith(f":{config.api.port}")
+    assert config.link_address == "http://" + service["ports"][0].rpartition(":")[0]
     assert config.mine is (name == "producer")
 
 
@@ -162,10 +164,12 @@ def test_compose_and_systemd_start_a_producer_with_limits(compose: dict[str, Any
     service, produce = compose["services"]["faces"], load(COMMANDS["produce"])
     options = produce.make_context("produce", service["command"][1:]).params
     assert (options["batches"], options["keep"], options["key"]) == (100, 3, "faces")
+    assert (options["title"], options["no_objects"]) == ("Trial portraits", True)
     assert (service["image"], service["restart"]) == ("facechain:generator", "on-failure")
     (line,) = re.findall(r"ExecStart=\S+ produce (.+)", (DOCKER / "facechain-producer.service").read_text())
-    options = produce.make_context("produce", line.split()).params
+    options = produce.make_context("produce", shlex.split(line)).params
     assert (options["every"], options["keep"]) == ("1h", 24)
+    assert (options["title"], options["no_objects"]) == ("Hourly portraits", True)
 
 
 def test_systemd_starts_a_witness_with_the_defaults():
@@ -192,6 +196,8 @@ def test_alerts_and_dashboard_name_metrics_that_a_node_has(keeper: ApiThread) ->
 def test_the_service_starts_a_node_and_does_not_repeat_what_stays_wrong() -> None:
     unit = dict(re.findall(r"^(\w+)=(.+)$", (DOCKER / "facechain.service").read_text(), re.MULTILINE))
     assert unit["ExecStart"].endswith("/facechain node start")
+    (credential,) = {unit[name].partition(":")[0] for name in ("LoadCredential", "SetCredential")}
+    assert unit["Environment"] == f"FACECHAIN_PASSPHRASE_FILE=%d/{credential}"
     codes = (ExitCode.FAILED, ExitCode.USAGE, ExitCode.OUTDATED)
     assert {ListenFailed.exit_code, ApiListenError.exit_code}.isdisjoint(codes)
     assert (unit["Restart"], unit["StartLimitIntervalSec"]) == ("on-failure", "0")

@@ -58,15 +58,32 @@ def test_look_alikes_and_misplaced_names_are_refused(named: ApiThread, capsys: C
     for arguments, text in (
         (("submitter", other, "--grant", "--name", "Ex\u0430mple-Lab"), "could be confused with"),
         (("submitter", other, "--grant", "--name", "a;b"), "--name must be 1 to 64 letters"),
-        (
-            ("producer", other, "--grant", "--name", "Other"),
-            "this key already has the role producer",
-        ),
+        (("submitter", "stranger", "--grant", "--name", "Other"), "this key already has the role submitter"),
         (("admin", other, "--grant", "--name", "Other"), "only to the roles producer and submitter"),
         (("submitter", "stranger", "--revoke", "--name", "Other"), "only with --grant, not with --revoke"),
     ):
         code, line = failure(capsys, *PROPOSE, *arguments)
         assert (code, text in line) == (3, True), line
+
+
+def test_a_founder_gets_a_name_with_the_role_submitter(named, capsys):
+    founder = PRODUCER.public.hex()
+    assert output(capsys, *PROPOSE, "producer", founder, "--grant", "--name", "Founding Lab")["in_force"]
+    entries = [entry for entry in output(capsys, "role", "list")["entries"] if entry["key"] == founder]
+    assert {(entry["role"], entry["name"]) for entry in entries} == {
+        ("producer", "Founding Lab"),
+        ("submitter", "Founding Lab"),
+    }
+
+
+def test_a_submitter_of_the_genesis_gets_a_name_as_the_error_advises(named, capsys):
+    founder = SUBMITTER.public.hex()
+    naming = (*PROPOSE, "submitter", founder, "--grant", "--name", "Founding Lab")
+    assert "revoke its role submitter, and then grant" in failure(capsys, *naming)[1]
+    output(capsys, *PROPOSE, "submitter", founder, "--revoke")
+    output(capsys, *naming)
+    (entry,) = (entry for entry in output(capsys, "role", "list")["entries"] if entry["key"] == founder)
+    assert (entry["held"], entry["name"]) == (True, "Founding Lab")
 
 
 def test_a_look_alike_is_not_approved_and_never_shown(named: ApiThread, capsys: Capture) -> None:

@@ -2,7 +2,6 @@
 
 import hashlib
 import io
-import shutil
 import socket
 import ssl
 import subprocess
@@ -18,17 +17,12 @@ from PIL import Image
 from facechain.cli.testnet.create import create_testnet
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from support.deadline import wait_until
+from support.nginx import CONFIG, needs_nginx, nginx_command
 from support.node_processes import WarmNodeProcess
 from support.portrait import make_portrait, picture_of
 from support.ports import free_ports
 
-CONFIG = (Path(__file__).parents[2] / "docker" / "nginx.conf").read_text("utf-8")
-NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
-TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-
-pytestmark = pytest.mark.skipif(
-    NGINX is None or shutil.which("openssl") is None, reason="needs nginx and openssl (apt-get install nginx)"
-)
+pytestmark = needs_nginx
 
 
 def is_listening(port: int) -> bool:
@@ -41,21 +35,11 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]
     """The proxy's address and its certificate."""
     folder = tmp_path_factory.mktemp("proxy")
     network = create_testnet(folder / "network", count=1, mines=False)
-    request = "req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1"
-    files = "-keyout key.pem -out fullchain.pem"
-    subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
     (port,) = free_ports(1)
     with WarmNodeProcess(network.root / "node-1", network.genesis_file) as node:
         site = CONFIG.replace("127.0.0.1:7441", node.api.removeprefix("http://"))
-        site = site.replace("listen 443", f"listen 127.0.0.1:{port}").replace(
-            "/etc/ssl/facechain", str(folder)
-        )
-        paths = "".join(f"{name}_temp_path {folder}/{name};" for name in TEMPORARY)
-        (folder / "nginx.conf").write_text(
-            f"daemon off; master_process off; pid {folder}/pid; error_log {folder}/log warn; "
-            f"events {{}} http {{ access_log off; {paths}\n{site} }}"
-        )
-        with subprocess.Popen([NGINX, "-e", "stderr", "-p", folder, "-c", folder / "nginx.conf"]) as nginx:
+        site = site.replace("listen 443", f"listen 127.0.0.1:{port}")
+        with subprocess.Popen(nginx_command(folder, site, "IP:127.0.0.1")) as nginx:
             try:
                 wait_until(lambda: is_listening(port), seconds=20, what="nginx listens")
                 yield f"127.0.0.1:{port}", folder / "fullchain.pem"

@@ -20,6 +20,7 @@ from facechain.consensus.enums_and_permissions import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.node.client.base.checkpoint_status import Checkpoints
 from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.witnessing.witness import CUT_OFF
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.settings.network_presets import PRESETS
@@ -173,6 +174,17 @@ def test_a_witness_waits_for_its_node_to_come_back(genesis: Path) -> None:
                 )
                 with make_node(genesis, 2, "--peers", first.peer, "--api", place, mines=False):
                     until_final(first, reached.final_height)
+
+
+def test_without_peers_witnesses_vote_only_beside_the_node_that_mines(genesis):
+    """The genesis has a second producer, which stays in reserve."""
+    with make_node(genesis, 1) as node:
+        alice, bob = (WitnessProcess(genesis.parent, name, node) for name in ADMINISTRATORS)
+        with alice.running(), bob.running():
+            until_final(node)
+        assert node.status().content["peers"] == 0
+    with make_node(genesis, 1, mines=False) as alice.node, alice.running():
+        wait_until(lambda: alice.reports()[-1]["text"] == CUT_OFF, seconds=SECONDS, what="the witness waits")
 
 
 def keep_apart(nodes: list[WarmNodeProcess], others: list[WarmNodeProcess], *, method: str) -> None:

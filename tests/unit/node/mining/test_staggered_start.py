@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 
+from facechain.consensus.header_tree_node import HeaderNode
 from facechain.node.mining.controller import mining_situation
 from facechain.node.mining.staggered_start import (
     PLACES_MAX,
     RECENT_BLOCKS,
     SLOT_MS_MAX,
+    has_mined_recent_blocks,
     mines_alone,
     recent_producer_keys,
     turn_ms,
@@ -31,6 +33,24 @@ def test_each_producer_has_a_place_of_its_own() -> None:
     assert all(sorted(order) == [0, SLOT_MS_MAX, 2 * SLOT_MS_MAX] for order in orders)
     first = [order.index(0) for order in orders]
     assert all(40 < first.count(number) < 95 for number in range(3))
+
+
+def test_a_key_has_mined_the_recent_blocks_unless_another_producer_signed_one():
+    own, other, reserve = KEYS
+
+    def tip_after(*signers):
+        tip = None
+        for height, signer in enumerate((bytes(32), *signers)):
+            tip = HeaderNode(
+                block_hash=b"", height=height, time_ms=0, producer=signer, chainwork=0, parent=tip
+            )
+        return tip
+
+    assert has_mined_recent_blocks(tip_after(own), own, {own, reserve})
+    assert has_mined_recent_blocks(tip_after(other, *[own] * RECENT_BLOCKS), own, KEYS)
+    assert not has_mined_recent_blocks(tip_after(other, *[own] * (RECENT_BLOCKS - 1)), own, KEYS)
+    assert has_mined_recent_blocks(tip_after(other, own), own, {own}), "the other key was revoked or rotated"
+    assert not has_mined_recent_blocks(tip_after(own), own, {other})
 
 
 def test_slots_are_short_in_a_quick_network_and_few_in_a_large_one() -> None:

@@ -1,0 +1,200 @@
+"""`network init --single-server`, and the node that then mines, witnesses and names its publisher by itself."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.common import key_files_and_passphrases
+from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
+from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import Role
+from facechain.node.client.base.links import is_local_link
+from facechain.node.keys.keystore import Keystore
+from facechain.node.settings.config import load_config
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import read_genesis
+from support.commands import failure, output
+from support.deadline import wait_until
+from support.node_processes import WarmNodeProcess, error_line, run_command
+from support.submitting import images
+
+INIT = ("network", "init", "--name", "Example Lab", "--single-server")
+CHEAP_BLOCKS = ("--param", "pow-limit-bits=0x1f100000")
+"""Everything else is the standard preset, so the next empty block is a minute away."""
+SECONDS = 40.0
+
+
+@pytest.fixture
+def lab(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "lab"))
+    return tmp_path / "lab"
+
+
+def files(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def node_of(lab, *options):
+    return WarmNodeProcess(lab, lab / "genesis.json", *options)
+
+
+def publish(capsys, monkeypatch, node, count):
+    """Register images until they are final, and return the author's name that an audit shows."""
+    monkeypatch.setenv("FACECHAIN_API", node.api)
+    folder = images(Path(f"images-{count}"), count)
+    waiting = ("--wait", "final", "--timeout", str(SECONDS))
+    output(capsys, "submit", "--batch", str(folder), "--title", f"Set {count}", *waiting)
+    return output(capsys, "audit", str(max(folder.glob("*.png"))))["claims"][0]["story"]["author_name"]
+
+
+def test_init_writes_two_keys_the_genesis_and_the_settings(lab, tmp_path, capsys):
+    (tmp_path / "secret").write_text("open sesame\n")
+    assert run([*INIT, "--public-url", "https://faces.example.org/", "--passphrase-file", "secret"]) == 0
+    said = capsys.readouterr().err.splitlines()
+    assert "offline" in said[0]
+    assert "a thief of it gets the whole network" in said[1]
+    assert shlex.split(said[2])[2:] == ["facechain", "node", "start", "--passphrase-file", "secret"]
+    genesis, config = read_genesis(lab / "genesis.json"), load_config(overrides={"data_dir": str(lab)})
+    admin, publisher = (Keystore(lab / "keys").info(name) for name in (config.witness_key, config.mining_key))
+    assert admin.public != publisher.public
+    assert (admin.encrypted, publisher.encrypted) == (True, True)
+    assert genesis.administrators == (admin.public,)
+    assert [(grant.role, grant.subject) for grant in genesis.grants] == [(Role.PRODUCER, publisher.public)]
+    assert (genesis.version, genesis.params.spacing_ms) == (3, 60_000)
+    assert (config.mine, config.link_address) == (True, "https://faces.example.org")
+
+
+@pytest.mark.parametrize(
+    "name", ["genesis.json", "config.toml", "keys/admin.pem", "keys/publisher.pem", "store/data.mdb"]
+)
+def test_init_replaces_nothing(lab, capsys, name):
+    (lab / name).parent.mkdir(parents=True)
+    (lab / name).write_text("mine")
+    code, line = failure(capsys, *INIT, "--no-passphrase")
+    assert (code, f"{lab / name} already exists" in line) == (5, True)
+    assert files(lab) == {lab / name: b"mine"}
+
+
+@pytest.mark.parametrize(
+    "options, cause",
+    [
+        ((), "passphrase for key admin and key publisher is needed"),
+        (("--no-passphrase", "--public-url", "faces.example.org"), "--public-url must be a URL"),
+        (("--no-passphrase", "--name", "Lab; faces"), "--name is also the author's name"),
+        (("--no-passphrase", "--param", "quorum=2"), "quorum"),
+        (("--no-passphrase", "--admin", "alice"), "--admin cannot be used with --single-server"),
+    ],
+)
+def test_a_refused_init_writes_nothing(lab, capsys, options, cause):
+    code, line = failure(capsys, *INIT, *options)
+    assert (code, cause in line) == (3, True), line
+    assert files(lab) == {}
+
+
+def test_a_dry_run_writes_nothing(lab, capsys):
+    assert run([*INIT, "--dry-run"]) == 0
+    assert json.loads(capsys.readouterr().out)["name"] == "Example Lab"
+    assert files(lab) == {}
+
+
+def test_a_name_with_combining_accents_is_composed(lab, capsys):
+    output(capsys, *INIT, "--no-passphrase", "--name", "Universita\u0308t  Ulm")
+    assert load_config(overrides={"data_dir": str(lab)}).author_name == "Universit\u00e4t Ulm"
+
+
+def test_a_typed_passphrase_opens_both_keys(lab, capsys, monkeypatch):
+    for name, passphrase in (("first", b"same"), ("second", b"same"), ("third", b"other")):
+        Keystore(lab / "keys").new(name, passphrase)
+    answers, passphrases = [b"other", b"same"], Passphrases(file=None, typed=[])
+    monkeypatch.setattr(key_files_and_passphrases, "_prompt", lambda *_, **__: answers.pop())
+    left = [
+        (open_key(DataDir(root=lab), name, passphrases), len(answers))[1]
+        for name in ("first", "second", "third")
+    ]
+    assert left == [1, 1, 0]
+
+
+def test_the_node_makes_batches_final_under_its_name_also_after_a_restart_and_a_new_key(
+    lab, capsys, monkeypatch
+):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    with node_of(lab) as node:
+        assert publish(capsys, monkeypatch, node, 1) == "Example Lab"
+        assert node.status().content["witness"]["state"] == "vouched"
+        assert run(["submit", "--batch", "images-1"]) == 0
+        assert "the link works on this machine only" in capsys.readouterr().out
+        # It locks the vote file while it asks the node, and the node's witness uses that file too.
+        output(capsys, "checkpoint", "create", "1", "--key", "admin")
+    with node_of(lab) as node:
+        assert publish(capsys, monkeypatch, node, 2) == "Example Lab"
+        assert len(output(capsys, "role", "list")["entries"]) == 3, "the name was proposed only once"
+        output(capsys, "key", "new", "second", "--no-passphrase")
+        renewal = (
+            "producer",
+            "second",
+            "--grant",
+            "--name",
+            "Example Lab 2027",
+            "--key",
+            "admin",
+            "--wait",
+            "1",
+        )
+        output(capsys, "role", "propose", *renewal)
+        assert node.end() == 0
+    settings = lab / "config.toml"
+    settings.write_text(settings.read_text().replace('"publisher"', '"second"'))
+    with node_of(lab) as node:
+        assert publish(capsys, monkeypatch, node, 3) == "Example Lab 2027"
+
+
+def test_a_key_without_the_role_producer_is_not_named(lab, capsys, monkeypatch):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    output(capsys, "key", "new", "stranger", "--no-passphrase")
+    with node_of(lab, "--mining-key", "stranger") as node:
+        wait_until(
+            lambda: "is next" in node.status().content["witness"]["text"],
+            seconds=SECONDS,
+            what="the witness looks",
+        )
+        assert node.status().content["mempool"]["statements"] == 0
+
+
+def test_the_node_goes_on_while_its_witness_cannot_record_votes(lab, capsys, monkeypatch):
+    output(capsys, *INIT, "--no-passphrase", *CHEAP_BLOCKS)
+    (lab / "votes").write_text("not a folder")
+    with node_of(lab) as node:
+        monkeypatch.setenv("FACECHAIN_API", node.api)
+        output(capsys, "submit", "--batch", str(images(Path("images"), 1)), "--wait", "1")
+        wait_until(
+            lambda: "cannot vote" in node.status().content["witness"]["text"],
+            seconds=SECONDS,
+            what="it says why",
+        )
+        (lab / "votes").unlink()
+        wait_until(lambda: node.status().content["checkpoint"], seconds=SECONDS, what="a checkpoint")
+
+
+def test_a_detect_only_node_refuses_a_witness(lab, capsys):
+    output(capsys, *INIT, "--no-passphrase")
+    with (lab / "config.toml").open("a") as settings:
+        settings.write("api_detect_only = true\n")
+    ports = ("--listen", "127.0.0.1:0", "--api", "127.0.0.1:0")
+    assert "witness_key needs the whole API" in error_line(
+        run_command("node", "start", "--data-dir", str(lab), *ports)
+    )
+
+
+@pytest.mark.parametrize("title, cause", [((), "add --title"), (("--title", "!!!"), "add --out")])
+def test_produce_needs_a_title_with_words_or_a_folder(lab, capsys, title, cause):
+    code, line = failure(capsys, "produce", "--no-submit", *title)
+    assert (code, cause in line) == (3, True), line
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1:7441", "127.3.0.1", "localhost", "[::1]:7441", "0.0.0.0"])
+def test_a_loopback_link_is_local(host):
+    assert is_local_link(f"http://{host}/statement/ab")
+    assert not is_local_link(f"https://faces.example.org/{host}")

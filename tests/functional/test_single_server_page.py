@@ -1,0 +1,89 @@
+"""docs/single-server.md works as it is written, behind the shipped nginx.conf with TLS.
+
+The shell has a network of its own, in which faces.example.org is 127.0.0.1. A block whose first line names another
+machine runs with that machine's home folder and ports. Variables make the blocks come every second, the batch small,
+and answer the question for the passphrase. `test_single_server.py` has the standard preset.
+"""
+
+import re
+import shlex
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from support.manual import OWN_HOST, Step, shell_steps_of, terminal
+from support.nginx import CONFIG, needs_nginx, nginx_command
+
+HOST = "faces.example.org"
+MACHINES = {"the reader's": ("reader",), "Bob's": ("bob", "carol"), "the second": ("second",)}
+PORTS = {"lab": 7440, "reader": 7450, "bob": 7460, "carol": 7470, "second": 7480}
+VARIABLES = (
+    "FACECHAIN_NETWORK_INIT_PRESET=test FACECHAIN_PRODUCE_COUNT=4 FACECHAIN_PASSPHRASE=sesame no_proxy='*'"
+)
+
+pytestmark = [pytest.mark.netns, needs_nginx]
+
+
+class Machines:
+    """Runs steps on the page's machines, and fills in the words that a reader copies from earlier output."""
+
+    def __init__(self, shell, root):
+        self.shell, self.root, self.copied = shell, root, {}
+
+    def follow(self, step):
+        place = re.match(r"# on (.*)", step.commands)
+        names = next(names for words, names in MACHINES.items() if words in place[1]) if place else ("lab",)
+        for name in names:
+            printed = self.on(name, replace(step, commands=step.commands.replace("bob", name)))
+            for word, row in (("NETWORK_ID", "network id"), (f"{name.upper()}_KEY", "public key")):
+                if found := re.search(rf"^{row} +(\w+)$", printed, re.MULTILINE):
+                    self.copied[word] = found[1]
+
+    def on(self, name, step):
+        home, port = self.root / name, PORTS[name]
+        home.mkdir(exist_ok=True)
+        self.shell.type(
+            f"cd '{home}'; export HOME='{home}'; unset XDG_DATA_HOME FACECHAIN_API ${{!FACECHAIN_NODE_*}}"
+        )
+        if name != "lab":
+            node = f"FACECHAIN_NODE_LISTEN=127.0.0.1:{port} FACECHAIN_NODE_API=127.0.0.1:{port + 1}"
+            self.shell.type(f"export {node} FACECHAIN_API=http://127.0.0.1:{port + 1}")
+        commands = step.commands
+        for word, value in self.copied.items():
+            commands = commands.replace(word, value)
+        return self.shell.follow(replace(step, commands=commands))
+
+
+def start_proxy(shell, folder):
+    nginx = nginx_command(folder, CONFIG.replace("node.example.org", HOST), f"DNS:{HOST}")
+    (folder / "hosts").write_text(f"127.0.0.1 localhost {HOST}\n")
+    shell.follow(Step("ip link set lo up; mount --bind hosts /etc/hosts\n"))
+    shell.follow(Step(f"{shlex.join(nginx)}\n", keeps_running=True))
+    shell.type(f"export {VARIABLES} SSL_CERT_FILE='{folder}/fullchain.pem'")
+
+
+@pytest.mark.timeout(600)
+def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
+    steps = shell_steps_of("single-server")
+    (prove,) = (step for step in steps if "facechain verify" in step.commands)
+    verify = replace(prove, commands=f"unshare --net {prove.commands.splitlines()[-1]}\n", shown="Proven…")
+    with terminal(tmp_path, *OWN_HOST) as shell:
+        start_proxy(shell, tmp_path)
+        machines = Machines(shell, tmp_path)
+        for step in steps:
+            machines.follow(step)
+
+        assert "Example Lab" in machines.on("reader", verify), "the first proof is still valid, also offline"
+        assert not (tmp_path / "lab/.local/share/facechain/keys/admin.pem").exists()
+        later = "facechain submit --batch later --title Later --wait final --timeout 120\n"
+        machines.on("lab", Step(f"facechain generate --generator portraits --count 1 --out later\n{later}"))
+        machines.on("lab", Step("facechain role list | grep -c ^admin\n", shown="3"))
+        link = re.findall(r"^link +(\S+)$", shell.printed, re.MULTILINE)[-1]
+        proof = f"facechain fetch '{link}'\nunshare --net facechain verify later --trust-network NETWORK_ID\n"
+        machines.on("reader", Step(proof, shown="VERIFIED…"))
+        again = (
+            "facechain fetch 'LINK' --out again --api $FACECHAIN_API\nfacechain verify again --regenerate\n"
+        )
+        machines.on("carol", Step(again, shown="Proven…"))
+        machines.on("lab", Step("facechain doctor\n", shown="proofs good verify on other machines…"))

@@ -1,0 +1,137 @@
+"""Types the commands of a page of the manual into a real shell, and compares their output with the page.
+
+How a page is read:
+
+- A `sh` block is typed into the shell. If "In a second terminal" (or a third) introduces it, it keeps running.
+- The `text` block after it has lines that the commands must print, in that order. `…` stands for any text.
+- The exit code is 0, unless the page names another one before the next `sh` block.
+- A command with `…` in it is copied from the output of an earlier command.
+- `LINK` stands for the first link to a batch that a command printed.
+- A `python` block is saved under the name in its first line.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from facechain.cli.testnet.control_nodes import TrialNetwork
+from support.deadline import wait_until
+from support.warm_start import warm_facechain
+
+ROOT = Path(__file__).parents[2]
+TUTORIALS = ROOT / "docs" / "tutorials"
+BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+ANY_TEXT = r"(?:.|\n(?=  ))*?"
+"""What `…` stands for. A wrapped line continues with an indent."""
+OWN_HOST = ("unshare", "--net", "--pid", "--mount-proc", "--kill-child")
+"""A shell that starts like this has ports of its own, and takes all its processes with it when it ends."""
+
+
+@dataclass
+class Step:
+    commands: str
+    keeps_running: bool = False
+    shown: str = ""
+    exit_code: int = 0
+
+
+def steps_of(name: str, folder: Path = TUTORIALS) -> list[Step]:
+    parts = BLOCK.split((folder / f"{name}.md").read_text("utf-8"))
+    steps: list[Step] = []
+    for before, language, block, after in zip(
+        parts[:-1:3], parts[1::3], parts[2::3], parts[3::3], strict=True
+    ):
+        if language == "sh":
+            steps.append(Step(block, keeps_running=bool(re.search(r"In a (second|third) terminal", before))))
+        elif language == "python":
+            steps.append(Step(f"cat > {block.split()[1]} <<'END'\n{block}END\n"))
+        else:
+            assert (language, steps[-1].shown) == ("text", ""), f"this block would not be tested:\n{block}"
+            steps[-1].shown = block
+        if named := re.search(r"exit\scode\s(?:is\s)?(\d+)", after):
+            steps[-1].exit_code = int(named[1])
+    return steps
+
+
+def shell_steps_of(guide: str) -> list[Step]:
+    """Return the steps of a guide, whose Python blocks are illustrations and not steps."""
+    return [step for step in steps_of(guide, ROOT / "docs") if not step.commands.startswith("cat > ")]
+
+
+def find(lines: str, output: str) -> re.Match[str] | None:
+    """Find the lines in the output. Spaces and line breaks may differ, because they depend on the terminal."""
+    patterns = (
+        "^ *" + ANY_TEXT.join(r"\s+".join(map(re.escape, part.split())) for part in line.split("…")) + " *$"
+        for line in lines.splitlines()
+        if line.strip()
+    )
+    return re.search(r"(?s:.*?)".join(patterns), output, re.MULTILINE)
+
+
+class Terminal:
+    def __init__(self, shell: subprocess.Popen[str], logs: Path) -> None:
+        self.shell, self.logs, self.printed, self.count = shell, logs, "", 0
+        self.type("trap 'code=$?' ERR")
+
+    def type(self, line: str) -> None:
+        print(line, file=self.shell.stdin, flush=True)
+
+    def follow(self, step: Step) -> str:
+        """Run a step, check it, and return its output."""
+        commands = step.commands
+        if "…" in commands:
+            copied = find(commands, self.printed)
+            assert copied, f"no command printed {commands}"
+            commands = f"{copied[0]}\n"
+        if "LINK" in commands:
+            link = re.search(r"^link\s+(\S+)$", self.printed, re.MULTILINE)
+            assert link, "no command printed a link"
+            commands = commands.replace("LINK", link[1])
+        self.count += 1
+        log = self.logs / f"{self.count}.txt"
+        log.touch()
+        ending = "&" if step.keeps_running else ";"
+        self.type(f"code=0; {{ {commands}}} >'{log}' 2>&1 </dev/null {ending} echo $code")
+        exit_code = int(self.shell.stdout.readline())
+        if step.keeps_running:
+            shown = f"{step.shown!r} in {log}"
+            wait_until(lambda: find(step.shown, log.read_text("utf-8")), seconds=20, what=shown)
+        output = log.read_text("utf-8")
+        assert exit_code == step.exit_code, f"$ {commands}{output}"
+        assert find(step.shown, output), f"$ {commands}{output}\nThe page shows:\n{step.shown}"
+        self.printed += output
+        return output
+
+
+@contextmanager
+def terminal(home: Path, *prefix: str, is_warm: bool = False) -> Iterator[Terminal]:
+    """Open a shell for a user who has only installed facechain. Whatever it starts is ended afterwards.
+
+    With `is_warm`, the command has its imports done already.
+    """
+    programs = (warm_facechain() if is_warm else Path(sys.executable)).parent
+    (home / "logs").mkdir()
+    environment = os.environ | {
+        "HOME": str(home),
+        "XDG_DATA_HOME": str(home / "data"),
+        "HF_HUB_CACHE": str(home / "hub"),
+        "HF_HUB_OFFLINE": "1",
+        "PATH": f"{programs}{os.pathsep}{os.environ['PATH']}",
+        "no_proxy": "127.0.0.1",
+    }
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
+    with subprocess.Popen(
+        [*prefix, "bash"], cwd=home, env=environment, start_new_session=True, **pipes
+    ) as shell:
+        try:
+            yield Terminal(shell, home / "logs")
+        finally:
+            os.killpg(shell.pid, signal.SIGKILL)
+            if (home / "data/facechain-testnet/testnet.json").exists():
+                TrialNetwork.open(home / "data/facechain-testnet").take_down()
