@@ -162,7 +162,8 @@ class ApiServer:
         """
         listening = await self._listen()
         config = self._config
-        reader, links = SnapshotReader(self._node.chain), LinkProver(config.links)
+        hidden = None if config.images is None else config.images.hidden.statements
+        reader, links = SnapshotReader(self._node.chain, hidden), LinkProver(config.links)
         objects = await asyncio.to_thread(self._open_images, reader)
         self._context = ApiContext(
             node=self._node,

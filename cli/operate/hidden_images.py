@@ -1,4 +1,4 @@
-"""`facechain node picture` lets an operator stop their own node from serving particular registered images."""
+"""`facechain node picture` lets an operator stop their own node from showing particular images, batches or text."""
 
 from __future__ import annotations
 
@@ -12,71 +12,107 @@ from ..common.output import emit, say
 from ..errors import NotFoundError
 
 if TYPE_CHECKING:
+    from ...node.client.administering.hiding import HidingTarget
     from ...node.settings.data_dir import DataDir
 
 
 @click.group()
 def picture() -> None:
-    """Hide registered images on this node, or show them again."""
+    """Hide images, batches or authors' text on this node, or show them again."""
 
 
 @picture.command(
     name="hide",
     epilog=examples("facechain node picture hide 9d3e…01", "facechain node picture hide face.png"),
 )
-@click.argument("image", metavar="IMAGE|HASH")
+@click.argument("image", metavar="IMAGE|HASH|BATCH")
 @api_option
 @data_dir_option
 def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
-    """Stop this node from showing or serving a registered image.
+    """Stop this node from showing an image, a batch or a statement's text.
 
-    A running node applies this at once. The registration stays on the chain, and other nodes are not
-    affected. To delete a file from all nodes, use `facechain erase`.
+    Name a batch by its link, or by the id of its group or of any part. That hides its images, its title and
+    the text of its stages and withdrawals. A model keeps its name while another batch uses it. The id of any
+    other statement, such as a model or a withdrawal, hides that statement's text.
+
+    A running node applies this at once. The registration stays on the chain, signed statements and proofs are
+    still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.
     """
-    from ...node.image_store.operator_hidden import hide
+    from ...node.image_store.operator_hidden import hide, hide_statement
 
-    for digest in _file_hashes(image, api, data_dir):
+    target = _find(image, api, data_dir)
+    for digest in target.files:
         hide(data_dir.hidden_pictures, digest)
-        say(f"hidden: {digest.hex()}")
+    for statement in target.statements:
+        hide_statement(data_dir.hidden_pictures, statement)
+    _report("hidden", target)
 
 
 @picture.command(name="show", epilog=examples("facechain node picture show 9d3e…01"))
-@click.argument("image", metavar="IMAGE|HASH")
+@click.argument("image", metavar="IMAGE|HASH|BATCH")
 @api_option
 @data_dir_option
 def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
-    """Show a hidden image again."""
-    from ...node.image_store.operator_hidden import show_again
+    """Undo `hide` for an image, a batch or a statement.
 
-    for digest in _file_hashes(image, api, data_dir):
+    What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
+    """
+    from ...node.client.administering.hiding import HidingTarget
+    from ...node.image_store.operator_hidden import HiddenStatements, show_again, show_statement
+    from ..common.hexadecimal import hash_unless_file
+
+    digest = hash_unless_file(image)
+    try:
+        target = _find(image, api, data_dir)
+    except NotFoundError:  # a reorganisation or a restore may have removed the statement
+        if digest is None or digest not in HiddenStatements(data_dir.hidden_pictures).ids():
+            raise
+        target = HidingTarget(statements=(digest,))
+    for digest in target.files:
         show_again(data_dir.hidden_pictures, digest)
-        say(f"shown: {digest.hex()}")
+    for statement in target.statements:
+        show_statement(data_dir.hidden_pictures, statement)
+    _report("shown", target)
 
 
 @picture.command(name="list", epilog=examples("facechain node picture list"))
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the file hashes of the hidden images."""
+    """List the file hashes of the hidden images, and then the ids of the hidden batches and statements."""
     from ...node.image_store.operator_hidden import HiddenImages
 
-    hashes = [digest.hex() for digest in HiddenImages(data_dir.hidden_pictures).all()]
+    hidden = HiddenImages(data_dir.hidden_pictures)
+    hashes = [digest.hex() for digest in (*hidden.all(), *sorted(hidden.statements.ids()))]
     emit(hashes, as_json=as_json, lines=hashes or ["no hidden images"])
 
 
-def _file_hashes(image: str, api: str, data_dir: DataDir) -> set[bytes]:
-    """Ask the node for the hashes of all registered files that show `image`, which is an image's path or hash."""
+def _report(word: str, target: HidingTarget) -> None:
+    for digest in (*target.files, *target.statements):
+        say(f"{word}: {digest.hex()}")
+    if target.warning:
+        say(f"warning: {target.warning}")
+
+
+def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
+    """Ask the node what `text` names. It is an image's path, a hash, an id, a batch's short id or a link."""
+    from ...media.dataset.link import is_web_address
+    from ...node.client.administering.hiding import find_image, find_target
     from ...node.client.auditing.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
-    from ..common.hexadecimal import hash_unless_file, read_hash
+    from ...node.client.base.hash_parsing import parse_short_id
+    from ...node.client.base.links import read_batch_id, read_link
+    from ..common.hexadecimal import read_hash
 
-    digest = hash_unless_file(image)
-    if digest is None and Path(image).exists():
-        opened = open_image(Path(image))
-        digest = opened.pixel_hash or opened.file_hash
-    digest = digest or read_hash("IMAGE|HASH, unless it is an existing file,", image)
-    registrations = ask_node(api, data_dir, lambda client: client.registrations(digest))
-    files = {item.file_hash for item in registrations if item.file_hash is not None}
-    if not files:
-        raise NotFoundError(f"no registered image has the hash {digest.hex()}")
-    return files
+    if is_web_address(text):
+        digest = read_link(text).batch
+    elif Path(text).exists():
+        opened = open_image(Path(text))
+        return ask_node(
+            api, data_dir, lambda client: find_image(client, opened.pixel_hash or opened.file_hash)
+        )
+    elif parse_short_id(text) is not None:
+        digest = ask_node(api, data_dir, lambda client: read_batch_id(client, text))
+    else:
+        digest = read_hash("IMAGE|HASH|BATCH, unless it is an existing file or a link,", text)
+    return ask_node(api, data_dir, lambda client: find_target(client, digest))

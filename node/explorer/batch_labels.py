@@ -20,9 +20,9 @@ from ...media.portraits.labels import person_attributes, portrait_request
 from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
 from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.views.data_sets import DataSetReader
 from ..api.views.image_registrations import stage_summary
 from ..bounded_dict import put_bounded
+from ..proofs.revocation_status import RevocationReader
 
 if TYPE_CHECKING:
     import numpy as np
@@ -55,7 +55,7 @@ class PartLabels:
         self.recipe: PortraitRecipe | None = None
         """The published seed and options. None for a private batch, and for images that are not portraits."""
         header = statement.header.batch
-        details = {} if header is None else DataSetReader(snapshot, None).generation_details(header)
+        details = {} if header is None else _signed_options(snapshot, header)
         if payload.seed is not None and DECLARED_ORIGIN not in details.items():
             with suppress(ConfigError):
                 self.recipe = PortraitRecipe(seed=payload.seed, options=PortraitOptions.from_details(details))
@@ -101,6 +101,12 @@ class LabelCache:
         with self._lock:
             put_bounded(self._parts, statement.id, labels, PARTS_KEPT, refresh=True)
         return labels
+
+
+def _signed_options(snapshot: ChainSnapshot, header: BatchHeader) -> dict[str, str]:
+    """Return the details of a batch's generation stage even if its text is hidden, since labels are cached."""
+    stages = (fact.stage for fact in RevocationReader(snapshot.chain, snapshot.state).sources_of(header))
+    return next((dict(stage.details) for stage in stages if stage.stage_type == StageType.GENERATION), {})
 
 
 def _table(rows: Iterable[Mapping[str, str]]) -> dict[str, Column]:

@@ -19,7 +19,7 @@ from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import read_uint
 from ..api.views.batch_parts import group_parts
-from ..api.views.data_sets import DataSetReader, common_size
+from ..api.views.data_sets import DataSetReader, batch_title, common_size
 from ..api.views.image_registrations import stage_summary
 from ..index.chain_index import Place
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
@@ -180,7 +180,7 @@ def data_set_view(
         **data.browse(read_filters(query), number),
         # If these images were registered before, the group's id leads to that registration and not to this one.
         "id": header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id,
-        "title": snapshot.catalogue.title(snapshot, headers[0]),
+        "title": batch_title(snapshot, headers[0], (part.id for _, part in found)),
         "author": found[0][1].author.hex(),
         **common_size(headers),
         "download_bytes": reader.download_bytes(published) if published else None,

@@ -20,7 +20,7 @@ from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_file_storage import ImageFileStore
 from ..api.views.accounts import role_entries
-from ..api.views.data_sets import DataSetQuery, data_sets_view
+from ..api.views.data_sets import DataSetQuery, batch_title, data_sets_view
 from ..api.views.image_registrations import stage_summary
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view
@@ -28,7 +28,6 @@ from ..index.catalogue import Catalogue, CatalogueEntry
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
 from ..proofs.related_statements import RelatedStatements
-from ..proofs.revocation_status import RevocationReader
 from ..store.schema import Table
 from .image_grid import face_view, verified_indexes
 from .revocation_status import ImageStatuses
@@ -59,7 +58,10 @@ class Gallery:
 
     def data_sets(self, query: DataSetQuery) -> dict[str, Any]:
         """Return a page of the API's list of data sets, with a few sample images for each."""
-        page = data_sets_view(self._snapshot, self._objects, query)
+        return self.with_samples(data_sets_view(self._snapshot, self._objects, query))
+
+    def with_samples(self, page: dict[str, Any]) -> dict[str, Any]:
+        """Add a few sample images to each data set of a list, and return the list."""
         for item in page["data_sets"]:
             samples = (
                 face
@@ -100,7 +102,7 @@ class Gallery:
             shown = list(islice(verified_indexes(order, opened, self._faces), faces))
         return {
             **card,
-            "title": snapshot.catalogue.title(snapshot, opened.batch),
+            "title": batch_title(snapshot, opened.batch, (batch,)),
             "images": len(clusters),
             "clusters": int((names != NO_CLUSTER).sum()),
             "public": opened.batch.public,
@@ -135,11 +137,11 @@ class Gallery:
 
     def model(self, entry: CatalogueEntry) -> dict[str, Any]:
         """Return the data for the gallery's summary of a generator model: description, evaluations and sample images."""
-        chain = self._snapshot.chain
+        chain, text = self._snapshot.chain, self._snapshot.text
         stored = chain.statement(entry.id)
-        payload = None if stored is None else stored[1].decode_payload()
+        payload = None if stored is None else text.payload(entry.id, stored[1].decode_payload())
         batches = list(islice(chain.naming(entry.id, Kind.IMAGE_BATCH), BATCHES_COUNTED_MAX))
-        reasons = RevocationReader(chain, self._snapshot.state).of_statement(entry.id)
+        reasons = self._snapshot.revocations().of_statement(entry.id)
         own, others = RelatedStatements(chain).measurements(entry.id, entry.author)
         return {
             "id": entry.id.hex(),
@@ -154,7 +156,7 @@ class Gallery:
             "measured": [
                 {"id": statement.id.hex(), "is_own": statement.author == entry.author, **stage_view(stage)}
                 for _, statement in (*own, *others)
-                if isinstance(stage := statement.decode_payload(), Stage)
+                if isinstance(stage := text.payload(statement.id, statement.decode_payload()), Stage)
             ],
             "faces": self._made_with(batches),
         }

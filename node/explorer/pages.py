@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.chain_snapshot import ChainSnapshot, TipCache
 from ..api.base.error_responses import not_found
 from ..api.base.image_not_found_response import judge_missing, search_of
 from ..api.base.limits import FACES_PER_PAGE
@@ -21,7 +21,7 @@ from ..api.handlers.read_handlers import read_block_name
 from ..api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
-from ..api.views.data_sets import DataSetQuery
+from ..api.views.data_sets import featured_view
 from ..api.views.equivocations import counts_view, equivocations_view, key_view
 from ..api.views.image_registrations import image_view
 from ..api.views.node_status import peer_view, stored_status
@@ -61,6 +61,8 @@ class HomePageCache:
     folding: BlockList = field(default_factory=BlockList)
     making: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Lock that makes concurrent requests share one rendering of the home page."""
+    featured: TipCache = field(default_factory=TipCache)
+    """The choice of data sets, which takes longer than the rest if many are withdrawn."""
 
 
 FIRST_PAGE: Final[web.AppKey[HomePageCache]] = web.AppKey("first-page", HomePageCache)
@@ -76,7 +78,8 @@ async def index(request: web.Request) -> web.Response:
         listed = last.folding.rows(snapshot, before)
         if before is not None:
             return listed, None
-        return listed, Gallery(snapshot, context.objects).data_sets(DataSetQuery(limit=DATA_SETS_AT_HOME))
+        featured = featured_view(snapshot, context.objects, DATA_SETS_AT_HOME, last.featured)
+        return listed, Gallery(snapshot, context.objects).with_samples(featured)
 
     if before is not None:
         listed, newest = await context.reader.view(compute)
@@ -96,6 +99,7 @@ def _cache_key(context: ApiContext) -> tuple[object, ...]:
     return (
         node.now_ms() // 1000,
         node.chain.tree.tip.hash,
+        context.reader.hidden.ids(),
         len(node.pool),
         0 if objects is None else objects.count,
         node.store_trouble(),

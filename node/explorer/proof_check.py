@@ -45,7 +45,7 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
     anchor = evidence.anchor
     is_known = snapshot.chain.block_hash(anchor.height) == anchor.hash
     own = TrustAnchors(network_id=snapshot.genesis.network_id, block=anchor.hash if is_known else None)
-    judgement = judge([evidence], _subject(record, upload), own)
+    judgement = snapshot.text.judgement(judge([evidence], _subject(record, upload), own))
     claim = judgement.claims[0]
     failure = claim.verdict.failure
     return {

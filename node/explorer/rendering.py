@@ -18,6 +18,7 @@ from ...consensus.audit.model_terms import image_terms, model_terms
 from ...media.dataset.download_size import rounded_size
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
+from ..api.base.hidden_text import HIDDEN_NAME
 from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
 from .batch_labels import generation_details
 from .glossary import TERMS
@@ -51,6 +52,11 @@ def batch_terms(model: object, trail: Mapping[str, Any]) -> str | None:
 def stage_label(stage: Mapping[str, Any]) -> str:
     """Return the name to display for a step in making images, such as a trained model, with its version if it has one."""
     return model_label(stage["name"], stage["details"].get(VERSION_DETAIL))
+
+
+def is_named(stage: object) -> bool:
+    """Return whether a batch's reference to a stage has a name to show."""
+    return isinstance(stage, Mapping) and stage.get("name", HIDDEN_NAME) != HIDDEN_NAME
 
 
 def when(time_ms: int) -> str:
@@ -106,7 +112,10 @@ def environment() -> Environment:
         short=short, when=when, iso=iso, count=count, size=size, ago=ago, terms_of_use=terms_of_use
     )
     made.tests.update(
-        replaced_faces=claims_replaced_faces, covered_faces=claims_covered_faces, composite=claims_composite
+        replaced_faces=claims_replaced_faces,
+        covered_faces=claims_covered_faces,
+        composite=claims_composite,
+        named=is_named,
     )
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review

@@ -11,7 +11,7 @@ from typing import Final
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.accounts import role_entries
-from ..api.views.data_sets import batch_ids
+from ..api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
 from ..index.batch_groups import PREFIX_DIGITS_MIN
 from ..index.catalogue import Catalogue
 from ..proofs.key_names import names_of
@@ -80,7 +80,7 @@ def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
     if digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN:
         return []  # a title that quotes a hash must not hide that nothing has this hash
     names, words = names_of(snapshot.chain, snapshot.state), text.casefold().split()
-    found, _ = snapshot.catalogue.data_sets(snapshot, text, names, before=None, limit=FOUND_MAX)
+    found, _ = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
     return [
         SearchResult(
             kind="statement", name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex()
@@ -99,6 +99,7 @@ def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> lis
         SearchResult(kind="model", name=entry.id.hex(), label=label, author=entry.author.hex())
         for entry, label in catalogue.models(snapshot)
         if all(word in label.casefold() for word in words)
+        and snapshot.text.model_name(entry.id, label) is not None
     ]
     return sorted(found, key=lambda result: len(result.label))[:FOUND_MAX]
 

@@ -18,9 +18,9 @@ from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint
 from ..api.handlers.server_config_and_context import ApiContext, context_of
 from ..api.views.batch_parts import group_parts
+from ..api.views.data_sets import batch_title
 from ..api.views.revocation_status import reasons_view
-from ..api.views.statements import MempoolStatus, statement_view
-from ..proofs.revocation_status import RevocationReader
+from ..api.views.statements import MempoolStatus, payload_view, statement_view
 from .batch_labels import LabelCache
 from .image_grid import face_page
 from .page_helpers import link_view, show_page
@@ -47,7 +47,7 @@ async def statement(request: web.Request) -> web.Response:
         header = waiting if place is None else snapshot.chain.header_at(place)[1]
         reasons = _reasons(snapshot, statement_id, header.batch if place and header else None)
         return {
-            "statement": statement_view(snapshot, statement_id, pooled),
+            **_shown_statement(snapshot, statement_id, pooled),
             "header": header,
             "data": data,
             "faces": face_page(
@@ -63,13 +63,27 @@ async def statement(request: web.Request) -> web.Response:
         return await show_page(request, "statement.html", **values)
     if data:
         return await show_page(request, "batch.html", link=link_view(request, data["id"]), **values)
-    title = await _title(context, header.batch)
+    title = await _title(context, statement_id, header.batch)
     return await show_page(request, "batch_unavailable.html", batch_title=title, **values)
+
+
+def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> dict[str, Any]:
+    """Return the API's view of a statement without its hidden text, and whether any text is hidden."""
+    view, stored = statement_view(snapshot, statement_id, pooled), snapshot.chain.statement(statement_id)
+    found = pooled.statement if stored is None else stored[1]
+    if found is None or found.kind is Kind.IMAGE_BATCH:
+        return {"statement": view, "is_hidden": snapshot.text.hides(statement_id)}
+    signed = found.decode_payload()
+    shown = snapshot.text.payload(statement_id, signed)
+    return {
+        "statement": {**view, "payload": payload_view(shown, snapshot.height)},
+        "is_hidden": shown != signed,
+    }
 
 
 def _reasons(snapshot: ChainSnapshot, statement_id: bytes, mined: BatchHeader | None) -> tuple[Reason, ...]:
     """Return what speaks against a statement. For a batch, the slow search runs only if it can find something."""
-    reader = RevocationReader(snapshot.chain, snapshot.state)
+    reader = snapshot.revocations()
     if mined is None:
         return reader.of_statement(statement_id)
     entries = filter(None, map(snapshot.state.stage, snapshot.catalogue.measurements(snapshot, mined.model)))
@@ -106,9 +120,10 @@ async def _statement_for(context: ApiContext, named: bytes) -> bytes:
     return await context.reader.view(choose)
 
 
-async def _title(context: ApiContext, header: BatchHeader) -> str | None:
+async def _title(context: ApiContext, batch: bytes, header: BatchHeader) -> str | None:
     """Return the title of a batch whose stage may still be in the mempool."""
     waiting = context.node.pool.get_by_id(header.clustering)
     if waiting is not None and waiting.kind is Kind.STAGE:
-        return title_in(Stage.decode(waiting.payload).details)
-    return await context.reader.view(lambda snapshot: snapshot.catalogue.title(snapshot, header))
+        title = title_in(Stage.decode(waiting.payload).details)
+        return await context.reader.view(lambda snapshot: snapshot.text.title(title, header, (batch,)))
+    return await context.reader.view(lambda snapshot: batch_title(snapshot, header, (batch,)))

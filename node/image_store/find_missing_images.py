@@ -197,7 +197,8 @@ class MissingImages:
 
     def _lacking_among(self, files: list[bytes], height: int) -> list[bytes]:
         """Return the published `files` that this node lacks, except those that a block below `height` has too."""
-        known = {*self._folders.hidden.all(), *self._folders.among(files)}
+        known = self._folders.among(files)
+        known |= self._folders.hidden.by_operator([digest for digest in files if digest not in known])
         with self._chain.snapshot() as chain:
             return [
                 digest
@@ -216,7 +217,8 @@ class MissingImages:
         sought = [name for name in images.files if name not in skipped]
         if not sought:
             return ()
-        known = {*skipped, *self._folders.hidden.all(), *self._folders.among(sought)}
+        known = {*skipped, *self._folders.among(sought)}
+        known |= self._folders.hidden.by_operator([name for name in sought if name not in known])
         allowed = self.allowed(name for name in images.files if name not in known)
         lists: dict[int, dict[int, bytes]] = {}
         for number, name in enumerate(images.files):

@@ -1,19 +1,48 @@
-"""Tracks the images that an operator has hidden on this node. Their registrations stay on the chain.
+"""Tracks the images and statements that an operator has hidden on this node. They stay on the chain.
 
-Each is an empty marker file named by the image's file hash, so hiding survives a restart and affects a
-running node at once.
+Each is an empty marker file named by the image's file hash or the statement's id, so hiding survives a restart and
+affects a running node at once.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
 FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
+STATEMENTS: Final = "statements"
+"""The folder for the markers of statements, inside that for the markers of images."""
+SETTLED_NS: Final = 3 * 10**9
+"""A folder's time of modification is coarse, so it shows the next change only once it is this old."""
+
+
+class HiddenStatements:
+    """The ids of the batches and other statements that the operator has hidden. Thread-safe."""
+
+    def __init__(self, folder: Path | None = None) -> None:
+        """`folder` is that of the hidden images, and need not exist. If it is None, nothing is hidden."""
+        self._folder = None if folder is None else folder / STATEMENTS
+        self._listed: tuple[int | None, frozenset[bytes]] = (None, frozenset())
+
+    def ids(self) -> frozenset[bytes]:
+        """Return the ids that are hidden now. Unless the folder has changed lately, that takes one system call."""
+        if self._folder is None:
+            return frozenset()
+        try:
+            changed_ns = self._folder.stat().st_mtime_ns
+        except OSError:  # as for images, a folder that cannot be read hides nothing
+            return frozenset()
+        listed_at, ids = self._listed
+        if listed_at != changed_ns:
+            is_settled = abs(time.time_ns() - changed_ns) > SETTLED_NS
+            ids = frozenset(_markers(self._folder))
+            self._listed = (changed_ns if is_settled else None, ids)
+        return ids
 
 
 class HiddenImages:
@@ -25,6 +54,7 @@ class HiddenImages:
         The folder need not exist yet. If it is None, nothing is hidden.
         """
         self._folder = folder
+        self.statements = HiddenStatements(folder)
 
     def __contains__(self, digest: bytes) -> bool:
         return self.is_hidden_by_operator(digest)
@@ -32,19 +62,27 @@ class HiddenImages:
     def is_hidden_by_operator(self, digest: bytes) -> bool:
         """Return whether the operator has hidden this file.
 
-        This can differ from `digest in self`, which a subclass may extend to other files, such as erased
-        ones.
+        A subclass that knows the chain adds the files of hidden batches. It may extend `digest in self`
+        further, for example to erased files.
         """
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of `digests` that are hidden."""
+        return self.by_operator(digests)
+
+    def by_operator(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of `digests` for which `is_hidden_by_operator` is true."""
         return set(self.all()).intersection(digests) if digests else set()
 
     def all(self) -> list[bytes]:
-        """Return the hashes of all files that the operator has hidden."""
-        names = () if self._folder is None else sorted(path.name for path in self._folder.glob("*"))
-        return [bytes.fromhex(name) for name in names if _NAME.fullmatch(name)]
+        """Return the hashes of the files that the operator has hidden one by one."""
+        return [] if self._folder is None else _markers(self._folder)
+
+
+def _markers(folder: Path) -> list[bytes]:
+    names = sorted(path.name for path in folder.glob("*"))
+    return [bytes.fromhex(name) for name in names if _NAME.fullmatch(name)]
 
 
 def hide(folder: Path, digest: bytes) -> None:
@@ -56,3 +94,14 @@ def hide(folder: Path, digest: bytes) -> None:
 def show_again(folder: Path, digest: bytes) -> None:
     """Unhide an image by deleting its marker file from `folder`."""
     (folder / digest.hex()).unlink(missing_ok=True)
+
+
+def hide_statement(folder: Path, statement: bytes) -> None:
+    """Hide a statement's text, and a batch's images too. `folder` is that of the hidden images."""
+    folder.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+    hide(folder / STATEMENTS, statement)
+
+
+def show_statement(folder: Path, statement: bytes) -> None:
+    """Undo `hide_statement`."""
+    show_again(folder / STATEMENTS, statement)

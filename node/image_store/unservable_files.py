@@ -16,8 +16,9 @@ from .operator_hidden import HiddenImages
 class WithheldFiles(HiddenImages):
     """The set of image files that this node must not serve.
 
-    It contains the files that the operator has hidden, and those that the chain marks as erased, withdrawn or
-    never to be served. It also contains private files of which this node has an unencrypted copy.
+    It contains the files that the operator has hidden, singly or with their batch, and those that the chain marks as
+    erased, withdrawn or never to be served. It also contains private files of which this node has an unencrypted copy.
+    As with an erasure, a hidden batch does not affect the files that another key registered first.
 
     The methods block while they read the store, so call them in an executor.
     """
@@ -38,9 +39,27 @@ class WithheldFiles(HiddenImages):
     def __contains__(self, digest: bytes) -> bool:
         return super().__contains__(digest) or bool(self._by_chain((digest,)))
 
+    def is_hidden_by_operator(self, digest: bytes) -> bool:
+        """Return whether the operator has hidden this file or its batch."""
+        return super().is_hidden_by_operator(digest) or bool(self._in_hidden_batches((digest,)))
+
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of the file hashes `digests` whose files this node must not serve."""
         return super().among(digests) | self._by_chain(digests)
+
+    def by_operator(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of the file hashes `digests` that the operator has hidden, singly or with their batch."""
+        return super().by_operator(digests) | self._in_hidden_batches(digests)
+
+    def _in_hidden_batches(self, digests: Collection[bytes]) -> set[bytes]:
+        if not (hidden := self.statements.ids()):
+            return set()
+        with self._chain.snapshot() as chain:
+            return {
+                digest
+                for digest in digests
+                if not hidden.isdisjoint(self._states.deciding_batches(chain, digest))
+            }
 
     def _by_chain(self, digests: Collection[bytes]) -> set[bytes]:
         with self._chain.snapshot() as chain:

@@ -2,7 +2,8 @@
 
 A data set is a published batch whose parts are all on the chain. The catalogue holds only what a later block cannot
 change, so withdrawals and the names of keys are looked up for each page. A page costs the same on any chain, and a
-search reads one short text for each data set.
+search reads one short text for each data set. Titles and names are kept as they were signed, so pass them through
+`hidden_text` before showing them.
 """
 
 from __future__ import annotations
@@ -72,9 +73,26 @@ class DataSetEntry:
     id: bytes
     """The id to fetch: that of the group if there are several parts and it leads to them, else the first part's."""
     parts: tuple[PublishedPart, ...]
-    title: str | None
-    model: str | None
-    searched_text: str
+    title: str | None = None
+    model: str | None = None
+    searched_text: str = ""
+
+    def with_text(self, title: str | None, model: str | None) -> DataSetEntry:
+        """Return this data set under another title and model name."""
+        return replace(
+            self, title=title, model=model, searched_text=f"{title or ''} {model or ''}".casefold()
+        )
+
+
+class ShownText(Protocol):
+    """Decides what a node shows of its data sets."""
+
+    @property
+    def by_operator(self) -> frozenset[bytes]:
+        """The ids of the statements that the operator has hidden."""
+
+    def data_set(self, entry: DataSetEntry) -> DataSetEntry:
+        """Return a data set without its hidden text."""
 
 
 class Catalogue(GroupIndex):
@@ -92,6 +110,8 @@ class Catalogue(GroupIndex):
         self._measurements: dict[bytes, list[bytes]] = {}
         # These are looked up by the ids of statements on the chain, so a reorganisation need not clear them.
         self._published: dict[bytes, PublishedPart] = {}
+        self._numbers: dict[bytes, int] = {}
+        """The number of each data set, by its first part."""
         self._titles: dict[bytes, str] = {}
         self._model_labels: dict[bytes, str] = {}
         self._unpublished_models: set[bytes] = set()
@@ -139,19 +159,41 @@ class Catalogue(GroupIndex):
             return [(height, sum(count for _, count in batches)) for height, batches in blocks][::-1]
 
     def data_sets(
-        self, snapshot: HasChain, words: str, names: Mapping[bytes, str], *, before: int | None, limit: int
+        self,
+        snapshot: HasChain,
+        words: str,
+        names: Mapping[bytes, str],
+        *,
+        before: int | None,
+        limit: int,
+        text: ShownText,
     ) -> tuple[list[DataSetEntry], int]:
         """Return the newest data sets with a number below `before` that match `words`, and how many match in all.
 
         Each word must be in the title, the model's name or the author's name from `names`, in any letter case, or
-        be the start of the id or of the author's key.
+        be the start of the id or of the author's key. Nothing that `text` hides is returned, matched or counted.
         """
         with self._at(snapshot.chain):
-            found = self._data_sets
-            for word in set(words.casefold().split()):
-                found = _matching(found, word, names)
+            found = _matching_all(self._listed(text), words, names)
+            if words.strip():
+                found = _matching_all(list(map(text.data_set, found)), words, names)
             end = len(found) if before is None else bisect_left(found, before, key=lambda entry: entry.number)
-            return [self._resolved(entry) for entry in reversed(found[max(end - limit, 0) : end])], len(found)
+            page = [self._resolved(entry) for entry in reversed(found[max(end - limit, 0) : end])]
+            return list(map(text.data_set, page)), len(found)
+
+    def _listed(self, text: ShownText) -> list[DataSetEntry]:
+        """Return the data sets without those whose parts the operator has all hidden."""
+        hidden, entries = text.by_operator, self._data_sets
+        numbers = {
+            self._numbers[part] for part in hidden if self._numbers.get(part, 0) in range(1, len(entries) + 1)
+        }
+        if not numbers:
+            return entries
+        entries = entries.copy()
+        for number in sorted(numbers, reverse=True):
+            if all(part.id in hidden for part in entries[number - 1].parts):
+                del entries[number - 1]
+        return entries
 
     def _resolved(self, entry: DataSetEntry) -> DataSetEntry:
         """Make a split data set agree with what its group's id leads to now, since any key may add to a group."""
@@ -222,15 +264,9 @@ class Catalogue(GroupIndex):
     def _list(self, batch: bytes, parts: tuple[PublishedPart, ...]) -> DataSetEntry:
         header = parts[0].header
         title, model = self._titles.get(header.clustering), self._model_labels.get(header.model)
-        entry = DataSetEntry(
-            number=len(self._data_sets) + 1,
-            id=batch,
-            parts=parts,
-            title=title,
-            model=model,
-            searched_text=f"{title or ''} {model or ''}".casefold(),
-        )
+        entry = DataSetEntry(number=len(self._data_sets) + 1, id=batch, parts=parts).with_text(title, model)
         self._append(self._data_sets, entry)
+        self._numbers[parts[0].id] = entry.number
         return entry
 
 
@@ -240,6 +276,12 @@ def _sample(batch: Statement | None) -> tuple[bytes, ...]:
     records = ImageBatch.decode(batch.payload).records
     count = min(len(records), FILES_SAMPLED)
     return tuple(records[at * len(records) // count].file_hash for at in range(count))
+
+
+def _matching_all(entries: list[DataSetEntry], words: str, names: Mapping[bytes, str]) -> list[DataSetEntry]:
+    for word in set(words.casefold().split()):
+        entries = _matching(entries, word, names)
+    return entries
 
 
 def _matching(entries: list[DataSetEntry], word: str, names: Mapping[bytes, str]) -> list[DataSetEntry]:

@@ -318,6 +318,11 @@ class ChainReader:
         self._erasures = self._erasures or ErasureIndex()
         return self._erasures.of_batch(self, batch)
 
+    def erasures_since(self, known: int) -> list[SignedErasure]:
+        """Return all requests to erase image files in order of discovery, skipping the first `known` of them."""
+        self._erasures = self._erasures or ErasureIndex()
+        return self._erasures.since(self, known)
+
     def statement(self, statement: bytes) -> tuple[Place, Statement] | None:
         """Return the position and contents of the statement with this id, or None if it is unconfirmed or pruned."""
         place = self.place_of(statement)

@@ -65,15 +65,16 @@ class CachedBatch:
 
     The JSON and proof bytes that are cached for the whole batch must not be used for these images.
     """
-    claim: dict[str, Any] | None = None
+    claim: tuple[frozenset[bytes], dict[str, Any]] | None = None
     """The API's JSON for the registration of one image in this batch, or None if it is not cached yet.
 
-    It serves as a template for the batch's other images, which differ only in a few fields.
+    It serves as a template for the batch's other images, which differ only in a few fields. It comes after the ids
+    that the operator had hidden when it was made, and is stale if those have changed.
     """
-    told: tuple[str, str] | None = None
+    told: tuple[frozenset[bytes], str, str] | None = None
     """The JSON text that all registrations in this batch share, or None if it is not cached yet.
 
-    The pair holds the text before, and the text after, the fields that differ between images.
+    It holds the hidden ids as in `claim`, and the text before and after the fields that differ between images.
     """
     around: dict[bool, SharedProofParts] = field(default_factory=dict)
     """The cached bytes that the proof files of this batch's images have in common.

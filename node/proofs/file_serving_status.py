@@ -113,6 +113,13 @@ class FileStates:
         found = self.status(chain, digest)
         return None if found is None else found.state
 
+    def deciding_batches(self, chain: ChainReader, digest: bytes) -> list[bytes]:
+        """Return the ids of the batches that register a file and are signed by the key that registered it first."""
+        batches = [
+            self._batch(chain, claim.place) for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
+        ]
+        return [batch.id for batch in batches if batch.choice.author == batches[0].choice.author]
+
     def publication_at(self, chain: ChainReader, place: Place) -> Publication:
         """Return whether a batch asks for its files to be served openly, encrypted or not at all.
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, Protocol, TypeAlias
 
 from ...consensus.audit.batch_image_status import status_in_batch
 from ...consensus.audit.combine_registrations import (
@@ -39,6 +39,19 @@ REGISTRATIONS_MAX: Final = 16
 Audits have the same limit.
 """
 
+Withdrawals: TypeAlias = tuple[tuple[bytes, str], ...]
+"""The author and the reason of each withdrawal."""
+
+
+class TextFilter(Protocol):
+    """Removes the text that a node does not show."""
+
+    def withdrawals(self, target: bytes, record: int | None, found: Withdrawals) -> Withdrawals:
+        """Return the withdrawals of a statement, or of its image `record`, as they are shown."""
+
+    def fact(self, fact: StageFact) -> StageFact:
+        """Return a stage and its withdrawals as they are shown."""
+
 
 @dataclass(frozen=True, slots=True)
 class _BatchFacts:
@@ -59,8 +72,12 @@ class RevocationReader:
     Facts that apply to all images of a batch are read only once.
     """
 
-    def __init__(self, chain: ChainReader, state: StateView) -> None:
-        """`state` is the state at the tip of `chain`. The store snapshot that `chain` reads must stay open."""
+    def __init__(self, chain: ChainReader, state: StateView, text: TextFilter | None = None) -> None:
+        """`state` is the state at the tip of `chain`. The store snapshot that `chain` reads must stay open.
+
+        Without `text`, reasons and stages are as they were signed, and must not be shown.
+        """
+        self._text = text
         self._chain = chain
         self._state = state
         self._mentions = RelatedStatements(chain)
@@ -115,7 +132,7 @@ class RevocationReader:
         batch = self._batch(place.place)
         if batch is None:
             return None
-        mine = retractions_of(batch.withdrawals.get(place.record, ()), batch.id, place.record)
+        mine = self._shown(batch.withdrawals.get(place.record, ()), batch.id, place.record)
         reinstated = self._state.reinstated_height(batch.id, place.record)
         return reasons_of(replace(batch.facts, record_retractions=mine, record_reinstated_height=reinstated))
 
@@ -179,8 +196,12 @@ class RevocationReader:
             batch_reinstated_height=entry.heights.reinstated,
         )
 
-    def _retractions(self, statement: bytes) -> tuple[tuple[bytes, str], ...]:
-        return retractions_of((item for _, item in self._mentions.retractions(statement)), statement)
+    def _retractions(self, statement: bytes) -> Withdrawals:
+        return self._shown((item for _, item in self._mentions.retractions(statement)), statement, None)
+
+    def _shown(self, statements: Iterable[Statement], target: bytes, record: int | None) -> Withdrawals:
+        found = retractions_of(statements, target, record)
+        return found if self._text is None else self._text.withdrawals(target, record, found)
 
     def _stages_of_batch(self, statement: Statement) -> tuple[StageFact, ...]:
         batch = statement.header.batch
@@ -201,8 +222,9 @@ class RevocationReader:
                 own, others = self._mentions.measurements(model, entry.author)
                 found |= {item.id: item for _, item in (*own, *others)}
             related = [*found.values(), *self._withdrawals_of(found)]
-            self._stage_facts[named, model] = stage_facts(
-                related, named, model, self._state.reinstated_height
+            facts = stage_facts(related, named, model, self._state.reinstated_height)
+            self._stage_facts[named, model] = (
+                facts if self._text is None else tuple(map(self._text.fact, facts))
             )
         return self._stage_facts[named, model]
 

@@ -134,7 +134,7 @@ async def test_pruned_batch_keeps_its_title_and_shows_a_withdrawn_model():
         await served.node.seal()
         (item,) = (await served.get("/v1/datasets"))["data_sets"]
         assert (item["title"], item["pruned"], item["result"]) == ("Old", True, "withdrawn")
-        for path in ("/", f"/statement/{item['id']}"):
+        for path in ("/datasets", f"/statement/{item['id']}"):
             page = await served.page(path)
             assert all(text in page for text in ("Old", "has pruned", '"badge bad">withdrawn'))
 

@@ -19,6 +19,7 @@ from ....consensus.block import SealedHeader
 from ....consensus.params import Genesis
 from ....consensus.state import StateView
 from ...chain.active_chain import ChainState
+from ...image_store.operator_hidden import HiddenStatements
 from ...index.catalogue import Catalogue
 from ...index.chain_index import ChainReader
 from ...index.errors import RowDamaged
@@ -26,7 +27,9 @@ from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
 from ...proofs.file_serving_status import FileStates
+from ...proofs.revocation_status import RevocationReader
 from .batched_store_reads import GroupedReads
+from .hidden_text import HiddenText, HiddenTextIndex
 from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
 
 T = TypeVar("T")
@@ -71,17 +74,17 @@ class CountsCache:
 
 
 class TipCache:
-    """Keeps one response that depends only on the chain, until the tip changes."""
+    """Keeps one response that depends only on the chain and on what is hidden, until either changes."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._kept: tuple[bytes, dict[str, Any]] | None = None
+        self._kept: tuple[object, dict[str, Any]] | None = None
 
-    def get(self, tip: bytes, compute: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-        """Return the response for the block `tip`. Callers share it, and must not change it."""
+    def get(self, version: object, compute: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+        """Return the response for a snapshot's `version`. Callers share it, and must not change it."""
         with self._lock:
-            if self._kept is None or self._kept[0] != tip:
-                self._kept = tip, compute()
+            if self._kept is None or self._kept[0] != version:
+                self._kept = version, compute()
             return self._kept[1]
 
 
@@ -108,6 +111,9 @@ class ChainSnapshot:
     files: FileStates = field(default_factory=FileStates)
     catalogue: Catalogue = field(default_factory=Catalogue)
     proposals: TipCache = field(default_factory=TipCache)
+    hidden_text: HiddenTextIndex = field(default_factory=HiddenTextIndex)
+    hidden_ids: frozenset[bytes] = frozenset()
+    """The ids of the statements that the operator has hidden."""
     is_quick: bool = False
     """Whether queries on this snapshot must be fast, reading only a few database rows.
 
@@ -122,6 +128,21 @@ class ChainSnapshot:
         """
         if self.is_quick:
             raise NeedsSlowRead
+
+    @property
+    def version(self) -> tuple[bytes, frozenset[bytes]]:
+        """A value that changes with the tip, and with what the operator has hidden."""
+        return self.tip.hash, self.hidden_ids
+
+    @property
+    def text(self) -> HiddenText:
+        """The rule that every title, name and reason must pass before it is shown."""
+        self.take_time()
+        return self.hidden_text.at(self.chain, self.hidden_ids)
+
+    def revocations(self) -> RevocationReader:
+        """Return a new reader of revocation statuses, whose reasons and stages may be shown."""
+        return RevocationReader(self.chain, self.state, self.text)
 
     @property
     def height(self) -> int:
@@ -153,8 +174,10 @@ class ChainSnapshot:
 class SnapshotReader:
     """Runs the API's chain reads and other blocking work in thread pools."""
 
-    def __init__(self, chain: ChainState) -> None:
+    def __init__(self, chain: ChainState, hidden: HiddenStatements | None = None) -> None:
         self._chain = chain
+        self.hidden = hidden or HiddenStatements()
+        self._hidden_text = HiddenTextIndex()
         self._counts = CountsCache()
         self.batches = BatchCache()
         self._commitments = WatermarkIndex()
@@ -240,6 +263,8 @@ class SnapshotReader:
                 files=self._files,
                 catalogue=self.catalogue,
                 proposals=self._proposals,
+                hidden_text=self._hidden_text,
+                hidden_ids=self.hidden.ids(),
                 is_quick=is_quick,
             )
 

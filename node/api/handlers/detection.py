@@ -159,7 +159,7 @@ def judge_hashes(snapshot: ChainSnapshot, subject: Subject, asked: Search | None
     if not places:
         return judge_missing(snapshot, search)
     unproven = None if search is None else replace(search, unproven=DROPPED)
-    return judge_places(chain, places, subject, search=unproven)[0]
+    return snapshot.text.judgement(judge_places(chain, places, subject, search=unproven)[0])
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,12 @@ async def get_batch_labels(request: web.Request) -> web.Response:
     """Handle `GET /v1/batches/{id}/labels`: send a batch's published labels, if they were uploaded to this node."""
     batch, context, objects = path_hash(request, "id"), context_of(request), held_objects(request)
     first, recorded = await _recorded_file(context, batch)
-    data = await context.reader.transfer(lambda: objects.get_labels(first, recorded.digest))
+    is_hidden = not context.reader.hidden.ids().isdisjoint((batch, first))
+    data = (
+        None
+        if is_hidden
+        else await context.reader.transfer(lambda: objects.get_labels(first, recorded.digest))
+    )
     if data is None:
         text = f"this node lacks the labels of batch {batch.hex()}; ask the node to which it was submitted"
         raise ApiProblem(404, "object-not-available", text)

@@ -78,4 +78,4 @@ def roles_view(snapshot: ChainSnapshot, height: int | None) -> JsonObject:
 
 def proposals_view(snapshot: ChainSnapshot) -> JsonObject:
     """Return the JSON for the chain's proposals. It takes a scan of them all, which is made once for each block."""
-    return snapshot.proposals.get(snapshot.tip.hash, lambda: scan_proposals(snapshot))
+    return snapshot.proposals.get(snapshot.version, lambda: scan_proposals(snapshot))

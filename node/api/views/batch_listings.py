@@ -87,7 +87,7 @@ def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
         if statement is not None and statement.header.batch is not None:
             view["batch"] = batch_view(statement.header.batch)
         elif statement is not None and isinstance(payload := statement.decode_payload(), Stage):
-            view["stage"] = stage_view(payload)
+            view["stage"] = stage_view(snapshot.text.stage(statement_id, payload))
         items.append(view)
     next_before = None if are_all else entries[-1][1].height
     return {"stages": items, "next_before": next_before, "height": snapshot.height}

@@ -28,14 +28,15 @@ def image_json(
     """
     matched, places = find_places(snapshot, digest, search, file_only=file_only)
     opened = _unreferenced_batch(snapshot, places)
-    if opened is None or opened.told is None:
+    shared = None if opened is None else opened.told
+    if opened is None or shared is None or shared[0] != snapshot.hidden_ids:
         view = image_view(snapshot, digest, search, file_only=file_only)
         # `image_view` has cached the batch, unless it is too large.
         opened = _unreferenced_batch(snapshot, places)
         if opened is None:
             return json.dumps(view)
-        opened.told = _without_record(view)
-    before, after = opened.told
+        shared = opened.told = (snapshot.hidden_ids, *_without_record(view))
+    _, before, after = shared
     record = json.dumps(record_view(places[0], opened.records[places[0].record]))
     return f'{{"hash": "{digest.hex()}", "matched": "{matched}"{before}{record[:-1]}{after}'
 

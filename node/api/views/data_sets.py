@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import islice
 from statistics import fmean
 from typing import Final
 
@@ -20,13 +21,14 @@ from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ...index.catalogue import DataSetEntry, PublishedPart
 from ...proofs.key_names import names_of
 from ...proofs.related_statements import RelatedStatements
-from ...proofs.revocation_status import RevocationReader
 from ...store.schema import Table
-from ..base.chain_snapshot import ChainSnapshot
+from ..base.chain_snapshot import ChainSnapshot, TipCache
 from ..base.image_file_storage import ImageFileStore
 from .blocks import JsonObject
 
 IDS_FOUND_MAX: Final = 8
+FEATURED_TRIED_MAX: Final = 200
+"""Number of the newest data sets among which those for the first page are chosen."""
 PARTS_SAMPLED_MAX: Final = 8
 """Most parts of a data set whose files are measured. The others are estimated from their numbers of pixels."""
 BYTES_READ_MAX: Final = 128 << 10
@@ -49,9 +51,7 @@ def data_sets_view(
 ) -> JsonObject:
     """Return the JSON for a page of data sets, newest first."""
     names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
-    found, total = snapshot.catalogue.data_sets(
-        snapshot, query.words, names, before=query.before, limit=query.limit + 1
-    )
+    found, total = find_data_sets(snapshot, names, replace(query, limit=query.limit + 1))
     shown = found[: query.limit]
     return {
         "data_sets": [reader.view(entry, names) for entry in shown],
@@ -59,6 +59,37 @@ def data_sets_view(
         "next_before": shown[-1].number if len(found) > len(shown) else None,
         "height": snapshot.height,
     }
+
+
+def featured_view(
+    snapshot: ChainSnapshot, objects: ImageFileStore | None, limit: int, chosen: TipCache
+) -> JsonObject:
+    """Return the newest data sets that are fit for the first page, and the number of all data sets.
+
+    It leaves out those that are withdrawn or disputed, and those that have no image left. `chosen` keeps the choice.
+    """
+    names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
+
+    def choose() -> JsonObject:
+        found, total = find_data_sets(snapshot, names, DataSetQuery(limit=FEATURED_TRIED_MAX))
+        return {"entries": list(islice(filter(reader.is_usable, found), limit)), "total": total}
+
+    choice = chosen.get(snapshot.version, choose)
+    return {"data_sets": [reader.view(entry, names) for entry in choice["entries"]], "total": choice["total"]}
+
+
+def find_data_sets(
+    snapshot: ChainSnapshot, names: Mapping[bytes, str], query: DataSetQuery
+) -> tuple[list[DataSetEntry], int]:
+    """Return the data sets that match without their hidden text, and how many match in all."""
+    return snapshot.catalogue.data_sets(
+        snapshot, query.words, names, before=query.before, limit=query.limit, text=snapshot.text
+    )
+
+
+def batch_title(snapshot: ChainSnapshot, header: BatchHeader, parts: Iterable[bytes]) -> str | None:
+    """Return the title that is shown for these parts of a batch. `header` is that of the first."""
+    return snapshot.text.title(snapshot.catalogue.title(snapshot, header), header, parts)
 
 
 def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
@@ -86,7 +117,7 @@ class DataSetReader:
 
     def __init__(self, snapshot: ChainSnapshot, objects: ImageFileStore | None) -> None:
         self._snapshot, self._objects = snapshot, objects
-        self._revocations = RevocationReader(snapshot.chain, snapshot.state)
+        self._revocations = snapshot.revocations()
 
     def view(self, entry: DataSetEntry, names: Mapping[bytes, str]) -> JsonObject:
         """Return the JSON for one data set. `names` has the names of keys."""
@@ -109,6 +140,11 @@ class DataSetReader:
             "height": max(heights),
             "time_ms": self._snapshot.header_at(max(heights)).header.time_ms,
         }
+
+    def is_usable(self, entry: DataSetEntry) -> bool:
+        """Return whether a data set is verified, and has an image that is neither withdrawn nor erased."""
+        status, images = self._status(entry.parts), sum(part.header.record_count for part in entry.parts)
+        return bool(status["result"] == Result.VERIFIED.value and status["removed_images"] < images)
 
     def _short_id(self, batch: bytes) -> str:
         starts = (batch.hex()[:digits] for digits in range(PREFIX_DIGITS_MIN, _DIGITS, 4))

@@ -17,7 +17,6 @@ from ...index.hamming_scan import HashMatch, HashQuery
 from ...proofs.batch_cache import CachedBatch
 from ...proofs.key_names import names_of
 from ...proofs.related_statements import RelatedStatements
-from ...proofs.revocation_status import RevocationReader
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_not_found_response import not_registered
 from ..base.limits import (
@@ -117,14 +116,16 @@ def claim_view(snapshot: ChainSnapshot, place: RecordPlace) -> JsonObject:
     """Return the JSON for one registration of an image: its block, author and time, and the model that made it."""
     opened = snapshot.batches.at_hand(snapshot.chain, place.place)
     if opened is not None and opened.claim is not None and place.record not in opened.named:
-        return {**opened.claim, **record_view(place, opened.records[place.record])}
+        hidden_ids, shared = opened.claim
+        if hidden_ids == snapshot.hidden_ids:
+            return {**shared, **record_view(place, opened.records[place.record])}
     snapshot.take_time()
     opened = snapshot.batches.open(snapshot.chain, place.place)
     if opened is None:
         return {**_block_fields(snapshot, place), "pruned": True}
     view = _batch_view(snapshot, opened, place)
     if place.record not in opened.named:
-        opened.claim = view
+        opened.claim = snapshot.hidden_ids, view
     return view
 
 
@@ -195,7 +196,7 @@ def stage_summary(snapshot: ChainSnapshot, statement_id: bytes) -> JsonObject | 
         "id": statement_id.hex(),
         "author": statement.author.hex(),
         "height": place.height,
-        **stage_view(payload),
+        **stage_view(snapshot.text.stage(statement_id, payload)),
     }
 
 
@@ -217,7 +218,7 @@ def _revocation_fields(
     whole = entry is not None and entry.retracted_height > 0
     mentions = RelatedStatements(snapshot.chain)
     withdrawn = (*mentions.retractions(batch.id, at.record), *mentions.retractions(batch.id))
-    payloads = (statement.decode_payload() for _, statement in withdrawn)
+    payloads = (snapshot.text.payload(item.id, item.decode_payload()) for _, item in withdrawn)
     attested = mentions.attestations(batch, at.record, record.pixel_hash)
     return {
         "retracted": whole or bool(withdrawn),
@@ -229,7 +230,7 @@ def _revocation_fields(
         ],
         "attested_by_own_author": any(statement.author == batch.author for _, statement in attested),
         "reasons": reasons_view(
-            RevocationReader(snapshot.chain, snapshot.state).of_record(at) or (),
+            snapshot.revocations().of_record(at) or (),
         ),
     }
 

@@ -79,6 +79,7 @@ class _ProposalRows:
 
     def __init__(self, snapshot: ChainSnapshot) -> None:
         self._chain, self._state, self._quorum = snapshot.chain, snapshot.state, snapshot.quorum
+        self._text = snapshot.text
         self._next_height = snapshot.height + 1
         self._can_be_void = has_v3_rules(self._state.schedule().version_at(self._next_height))
         self._administrators = set(self._state.administrators())
@@ -118,7 +119,7 @@ class _ProposalRows:
             "id": statement.hex(),
             "height": entry.height,
             "proposer": proposer.hex(),
-            **proposal_payload_view(payload),
+            **proposal_payload_view(self._text.payload(statement, payload)),
             "targets_hash": hash_targets(reinstated).hex() if reinstated else None,
             "approvals": [key.hex() for key in entry.approvals],
             "approvals_counted": len(counted),

@@ -15,7 +15,6 @@ from ....consensus.payloads import Stage
 from ....consensus.statement import ABSENT, Statement
 from ...index.chain_index import Place
 from ...proofs.related_statements import RelatedStatements
-from ...proofs.revocation_status import RevocationReader
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
 from ..base.limits import TRAIL_STEPS_MAX
@@ -61,7 +60,7 @@ def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
         if step["step"] == StageType.TRAINING.label:
             measurements.extend(_measurements_of(snapshot, stored[1]))
     ranked = sorted(steps.values(), key=lambda step: (ORDER.index(step["step"]), step["height"]))
-    reasons = RevocationReader(snapshot.chain, snapshot.state).of_statement(start)
+    reasons = snapshot.revocations().of_statement(start)
     return {
         "id": start.hex(),
         "result": result_of(reasons).value,
@@ -102,7 +101,7 @@ def _step(
             "batch": view,
             "inputs": [item.hex() for item in named],
         }, named
-    payload = statement.decode_payload()
+    payload = snapshot.text.payload(statement.id, statement.decode_payload())
     if not isinstance(payload, Stage):
         raise _unknown(statement.id)
     return {**common, "step": payload.stage_type.label, **stage_view(payload)}, payload.inputs

@@ -17,6 +17,7 @@ from ...proofs.related_statements import RelatedStatements
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
+from ..base.hidden_text import HiddenText
 from .blocks import JsonObject
 from .statements import payload_view
 
@@ -29,7 +30,7 @@ LISTED_BYTES_MAX: Final = 2**20
 
 def signed_statements_view(snapshot: ChainSnapshot, key: bytes, start: Place) -> JsonObject:
     """Return the statements by `key` from the position `start` on, and the position at which to continue."""
-    chain, page, searched_bytes = snapshot.chain, _Page(snapshot.chain), 0
+    chain, page, searched_bytes = snapshot.chain, _Page(snapshot.chain, snapshot.text), 0
     for height in range(start.height, snapshot.height + 1):
         if height - start.height == SEARCHED_BLOCKS_MAX or searched_bytes > SEARCHED_BYTES_MAX:
             return page.view(Place(height, 0))
@@ -75,8 +76,8 @@ def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None)
 class _Page:
     """The statements of one response."""
 
-    def __init__(self, chain: ChainReader) -> None:
-        self._chain = chain
+    def __init__(self, chain: ChainReader, text: HiddenText) -> None:
+        self._chain, self._text = chain, text
         self._rows: list[JsonObject] = []
         self._size_bytes = 0
         self._withdrawals: dict[bytes, dict[int | None, dict[bytes, int]]] = {}
@@ -103,7 +104,7 @@ class _Page:
         if header.batch is not None:
             row["payload"] = {"records": header.batch.record_count}
         elif (statement := self._chain.statement_at(place)) is not None:
-            payload = statement.decode_payload()
+            payload = self._text.payload(statement_id, statement.decode_payload())
             row["payload"] = payload_view(payload)
             self._size_bytes += len(statement.payload)
             if isinstance(payload, Retract):

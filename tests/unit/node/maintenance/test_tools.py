@@ -231,6 +231,7 @@ def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, stored: Stor
         "config.toml",
         "api-token",
         "hidden/aa",
+        "hidden/statements/bb",
         "objects/ab/abc",
         "objects/fetched/c",
         "tokens/a.json",
@@ -250,13 +251,15 @@ def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, stored: Stor
     assert [(new.root / name).read_text() for name in saved] == list(saved)
     assert new.api_token_file.stat().st_mode & 0o777 == 0o600
 
-    for name in ("tokens/a.json", "hidden/aa", "objects/ab/abc"):
+    for name in ("tokens/a.json", "hidden/aa", "hidden/statements/bb", "objects/ab/abc"):
         (new.root / name).unlink()
     (new.root / "votes/v").write_text("newer")
     assert restore(done.out, new, replace=True).left_out == ("config.toml", "api-token", "tokens", "votes")
     assert not (new.root / "tokens/a.json").exists()
     assert (new.root / "votes/v").read_text() == "newer"
-    assert [(new.root / name).exists() for name in ("hidden/aa", "objects/ab/abc")] == [True, True]
+    assert [
+        (new.root / name).exists() for name in ("hidden/aa", "hidden/statements/bb", "objects/ab/abc")
+    ] == [True] * 3
 
 
 @pytest.mark.slow

@@ -1,0 +1,64 @@
+"""Asks a node what its operator means by the hash or id that is to be hidden, or shown again."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import NotFoundError
+from ..submitting.batch_parts import all_parts
+from ..submitting.statement_signing import status_if_held
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HidingTarget:
+    """The files or statements that one hash or id stands for."""
+
+    files: tuple[bytes, ...] = ()
+    statements: tuple[bytes, ...] = ()
+    """A batch of several parts also has its group's id here, so that the list of hidden ids has the one in its link."""
+    warning: str = ""
+
+
+async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
+    """Return all registered files with this pixel hash or file hash. Raise NotFoundError if there is none."""
+    files = {item.file_hash: None for item in await client.registrations(digest) if item.file_hash}
+    if not files:
+        raise NotFoundError(f"no registered image has the hash {digest.hex()}")
+    return HidingTarget(files=tuple(files))
+
+
+async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
+    """Return the whole batch, the other statement or the image that has this id or hash.
+
+    Statements come first, because an author could register a batch's id as the hash of an image.
+
+    Raises:
+        NotFoundError: the node knows none of these.
+    """
+    parts = await all_parts(client, digest)
+    status = await status_if_held(client, parts[0] if parts else digest)
+    if status is None:
+        try:
+            return await find_image(client, digest)
+        except NotFoundError:
+            raise NotFoundError(
+                f"no registered image, batch or statement has the hash {digest.hex()}",
+                advice="if a batch lacks parts on the chain, give the id of each part that is there",
+            ) from None
+    header = status.content.get("batch")
+    if not isinstance(header, dict) or header["part_count"] == 1:  # a pruned batch has no header here
+        return HidingTarget(statements=tuple(dict.fromkeys((digest, *parts))))
+    if not parts:
+        part = f"part {header['part_index'] + 1} of {header['part_count']}"
+        warning = (
+            f"not all parts of this batch are on the chain, so this covers only {part}; name the others too"
+        )
+        return HidingTarget(statements=(digest,), warning=warning)
+    group = bytes.fromhex(header["group"])
+    # The group's id leads to the oldest registration of these images, which may be another one.
+    is_named_by_group = digest == group or await all_parts(client, group) == parts
+    return HidingTarget(statements=(group, *parts) if is_named_by_group else parts)
