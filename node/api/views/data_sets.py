@@ -16,6 +16,7 @@ from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.statement import BatchHeader
 from ....media.dataset.built_in_models import facts_of
+from ...image_store.label_status import is_any_withdrawn
 from ...image_store.s3_bucket import StorageUnavailable
 from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ...index.catalogue import DataSetEntry, PublishedPart
@@ -143,6 +144,10 @@ class DataSetReader:
 
     def is_usable(self, entry: DataSetEntry) -> bool:
         """Return whether a data set is verified, and has an image that is neither withdrawn nor erased."""
+        text, ids = self._snapshot.text, [part.id for part in entry.parts]
+        # This reads no block, so that it is cheap to pass over a thief's flood of batches.
+        if all(text.hides(part) or is_any_withdrawn(self._snapshot.chain, (part,)) for part in ids):
+            return False
         status, images = self._status(entry.parts), sum(part.header.record_count for part in entry.parts)
         return bool(status["result"] == Result.VERIFIED.value and status["removed_images"] < images)
 
