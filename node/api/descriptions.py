@@ -162,8 +162,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "pruned_below": "This node has deleted the records below that height.",
         "sole_producer": "This node mines with the only producer key of the network.",
         "mined_recent_blocks": "This node mines, and no other producer has signed one of the last 60 blocks.",
-        "witness": "The last report of the witness that the setting `witness_key` runs in this node, or null.",
-        "witness.state": "`vouched`, `waiting` or `refused`.",
+        "witness": "The last report of the witness that the setting `witness_key` runs in this node, or null. "
+        "Its `state` is `vouched`, `waiting` or `refused`.",
         "block_version": "The protocol version of the next block.",
         "upgrade": "The scheduled version, its height, and whether this node knows it.",
         "store.state": "`ok` or `failing`.",
