@@ -273,6 +273,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             registrations=some(NUMBER),
             blocks=some(record(height=NUMBER, hash=HEX, approvals=some(HEX))),
             chain=some(_BLOCK_NAME),
+            other_votes=some(HEX),
             links=record(
                 height=NUMBER,
                 count=NUMBER,

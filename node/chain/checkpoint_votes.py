@@ -155,6 +155,10 @@ class CheckpointVotes:
         """Return the checkpoint vote whose statement has this Merkle leaf hash, or None if it is unknown."""
         return self._by_leaf.get(leaf)
 
+    def known(self) -> tuple[Statement, ...]:
+        """Return the remembered votes, for blocks of any branch. Any thread may call this."""
+        return tuple(self._by_leaf.values())
+
     def told(self) -> tuple[bytes, ...]:
         """Return the hashes of the votes for the highest block that has a quorum, for announcing them to peers."""
         if self.final is None:

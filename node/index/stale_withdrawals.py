@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from threading import Lock
 
 from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Body
 from ...consensus.chain import BlockTree
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Retract
+from ...consensus.statement import Statement
 from ...consensus.withhold_or_erase_requests import Erasure
 from .chain_index import ChainReader
+from .stale_statements import StaleStatements
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,29 +31,19 @@ class StaleWithdrawal:
 
 
 class StaleWithdrawals:
-    """Searches the stale blocks of the block tree, and decodes each of them only once. Thread-safe."""
+    """Searches the stale blocks of the block tree. Thread-safe."""
 
     def __init__(self) -> None:
-        self._by_block: dict[bytes, Sequence[StaleWithdrawal]] = {}
-        self._lock = Lock()
+        self._statements = StaleStatements(Kind.RETRACT, Kind.CANCEL)
 
     def of(self, target: bytes, tree: BlockTree, chain: ChainReader) -> list[StaleWithdrawal]:
         """Return the distinct withdrawals and erasure requests that name the batch or stage `target`."""
-        stored = (node for node in tree.nodes.copy().values() if node.has_body and not node.invalid)
-        stale = [node.hash for node in stored if chain.block_hash(node.height) != node.hash]
-        with self._lock:
-            known, self._by_block = self._by_block, {}
-            for block_hash in stale:
-                if block_hash in known:
-                    self._by_block[block_hash] = known[block_hash]
-                elif (body := chain.body(block_hash)) is not None:
-                    self._by_block[block_hash] = tuple(_withdrawals_in(body))
-            found = (item for items in self._by_block.values() for item in items if item.target == target)
-            return list(dict.fromkeys(found))
+        found = _withdrawals_in(self._statements.find(tree, chain))
+        return list(dict.fromkeys(item for item in found if item.target == target))
 
 
-def _withdrawals_in(body: Body) -> Iterator[StaleWithdrawal]:
-    for statement in (item for item in body.statements if item.kind in {Kind.RETRACT, Kind.CANCEL}):
+def _withdrawals_in(statements: Sequence[Statement]) -> Iterator[StaleWithdrawal]:
+    for statement in statements:
         with suppress(ConsensusError):  # a block that was never connected may be invalid
             payload, author = statement.decode_payload(), statement.author
             if isinstance(payload, Retract):

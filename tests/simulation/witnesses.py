@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import asyncio
 
+from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.base.chain_snapshot import SnapshotReader
 from facechain.node.api.views.accounts import account_view
-from facechain.node.api.views.checkpoints import checkpoints_view
+from facechain.node.api.views.checkpoints import checkpoints_view, other_votes_view
 from facechain.node.api.views.node_status import live_status
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
 from facechain.node.client.base.errors import ClientError
@@ -20,6 +21,7 @@ from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
 from facechain.node.client.witnessing.vote_file import VoteFile
 from facechain.node.client.witnessing.witness import RETRY_SECONDS, Witness
+from facechain.node.index.stale_statements import StaleStatements
 from facechain.node.settings.data_dir import DataDir
 
 
@@ -28,14 +30,17 @@ class SimClient:
 
     def __init__(self, node, on_vote):
         self._node, self._on_vote, self._reader = node, on_vote, SnapshotReader(node.chain)
+        self._stale_votes = StaleStatements(Kind.CHECKPOINT)
 
     async def status(self):
         return NodeStatus.of(live_status(self._node.node))
 
     async def checkpoints(self, at=()):
-        return Checkpoints.of(
-            self._reader._compute(lambda snapshot: checkpoints_view(snapshot, None, tuple(at)))
-        )
+        def view(snapshot):
+            others = other_votes_view(snapshot, self._node.chain, self._stale_votes) if at else []
+            return {**checkpoints_view(snapshot, None, tuple(at)), "other_votes": others}
+
+        return Checkpoints.of(self._reader._compute(view))
 
     async def account(self, key):
         pooled = self._node.next_sequence(key)

@@ -45,9 +45,9 @@ from ..base.parameters import (
     wants_bytes,
 )
 from ..views.accounts import account_view, proposals_view, roles_view
-from ..views.blocks import block_view, blocks_view
+from ..views.blocks import JsonObject, block_view, blocks_view
 from ..views.cached_image_lookup import image_json
-from ..views.checkpoints import checkpoints_view, links_view
+from ..views.checkpoints import checkpoints_view, links_view, other_votes_view
 from ..views.equivocations import equivocations_view
 from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
@@ -162,11 +162,17 @@ async def get_checkpoints(request: web.Request) -> web.Response:
     if len(names) > ENDORSED_BLOCKS_MAX:
         raise bad_request("at", expected=f"at most {ENDORSED_BLOCKS_MAX} heights", got=len(names))
     at = [read_uint(name, "at") for name in names if name]
-    prover = context_of(request).proofs.links
-    return await json_view(
-        request,
-        lambda snapshot: {**checkpoints_view(snapshot, first, at), "links": links_view(snapshot, prover)},
-    )
+    context = context_of(request)
+
+    def view(snapshot: ChainSnapshot) -> JsonObject:
+        others = other_votes_view(snapshot, context.node.chain, context.stale_votes) if at else []
+        return {
+            **checkpoints_view(snapshot, first, at),
+            "other_votes": others,
+            "links": links_view(snapshot, context.proofs.links),
+        }
+
+    return await json_view(request, view)
 
 
 async def get_upgrade(request: web.Request) -> web.Response:

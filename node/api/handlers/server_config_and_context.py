@@ -12,11 +12,13 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
+from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import ImageBatch
 from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from ...image_store.combined_store import ImageFolders
 from ...image_store.comparison_thumbnails import References
 from ...image_store.on_demand import FetchBusy, OnDemandFetcher
+from ...index.stale_statements import StaleStatements
 from ...index.stale_withdrawals import StaleWithdrawals
 from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
@@ -165,6 +167,7 @@ class ApiContext:
     proofs: ProofFiles = field(default_factory=ProofFiles)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)
+    stale_votes: StaleStatements = field(default_factory=lambda: StaleStatements(Kind.CHECKPOINT))
     streams: set[Subscription] = field(default_factory=set)
     """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 

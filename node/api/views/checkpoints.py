@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
+from ....consensus.base.errors import ConsensusError
 from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.enums_and_permissions import Role
+from ....consensus.payloads import Checkpoint
 from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
+from ...chain.active_chain import ChainState
 from ...index.checkpoint_votes import changed_quorums
+from ...index.stale_statements import StaleStatements
 from ...proofs.checkpoint_chain import LinkProver
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
@@ -58,6 +63,21 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
             if height <= snapshot.height
         ],
     }
+
+
+def other_votes_view(snapshot: ChainSnapshot, chain: ChainState, stale: StaleStatements) -> list[str]:
+    """Return the signed votes that this node has seen for blocks that its chain lacks, in hex and highest first.
+
+    They come from stale blocks and from peers. A witness learns from them what its key has signed, even if it
+    has lost its own record.
+    """
+    administrators, heights = snapshot.state.administrators(), {}
+    for vote in (*chain.votes.known(), *stale.find(chain.tree, snapshot.chain)):
+        with suppress(ConsensusError):
+            block = Checkpoint.decode(vote.payload)
+            if vote.author in administrators and snapshot.chain.block_hash(block.height) != block.block_hash:
+                heights[vote.encode().hex()] = block.height
+    return sorted(heights, key=lambda vote: -heights[vote])[:ENDORSED_BLOCKS_MAX]
 
 
 def links_view(snapshot: ChainSnapshot, prover: LinkProver) -> JsonObject:

@@ -124,6 +124,8 @@ class Checkpoints:
     """None if the node has release 0.5.0 or an earlier one."""
     registrations: frozenset[int] = frozenset()
     """The heights of the recent blocks above the checkpoint that register images. Nodes up to 0.6.0 report none."""
+    other_votes: tuple[str, ...] = ()
+    """Signed votes for blocks that the node's chain lacks, in hex and not verified. Nodes up to 0.7.0 report none."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -142,6 +144,7 @@ class Checkpoints:
             registrations=frozenset(
                 () if fields.is_null("registrations") else fields.numbers("registrations")
             ),
+            other_votes=() if fields.is_null("other_votes") else tuple(map(str, fields.items("other_votes"))),
         )
 
     @property

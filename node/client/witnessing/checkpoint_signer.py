@@ -8,11 +8,19 @@ vote only after so many administrators have voted for that branch, at that heigh
 cannot reach a quorum. And it never votes at or below the height of one of its own votes for another branch, unless
 the block is final already. The first voter to leave a block with a quorum would thus need a conflicting vote by
 another of its voters, who can have cast it neither before nor after.
+
+That argument needs all of a key's votes, and its file may have been emptied, lost or restored from an older copy.
+So the file is first completed with the key's votes that the node knows: those on its chain, in its stale blocks and
+from its peers. A vote that neither the file nor the node has cannot be respected, which is why a key does not vote
+while a restored node waits for its peers. Only the operator can release a key from its votes (see `lost_votes`),
+and the blocks that those made final are then given up.
 """
 
 from __future__ import annotations
 
+import logging
 import time
+from contextlib import suppress
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, Self
 
@@ -21,10 +29,11 @@ from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import RefusedError, UsageError
 from ..base.node_requests import NodeRefused
 from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
-from .vote_file import Vote, VoteFile
+from .lost_votes import describe_lost_vote
+from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from ....consensus.base.signing import LedgerKey
     from ....consensus.statement import Statement
@@ -40,6 +49,8 @@ VOTES_COMPARED_MAX: Final = 150
 
 If it has more votes than that above the block, and the block is not final yet, a conflict is assumed.
 """
+
+_log = logging.getLogger(__name__)
 
 
 class Contradiction(RefusedError):
@@ -69,17 +80,73 @@ class CheckpointSigner:
         Raises:
             Contradiction: the key voted for another block at that height, or for another branch that may
                 still become final.
-            RefusedError: the node refused the statement.
+            RefusedError: the node refused the statement, or was restored and has not caught up yet.
         """
+        if waits := (await client.status()).content.get("mining_waits"):
+            raise RefusedError(
+                "the node may have forgotten blocks and votes, and waits for a peer", advice=waits["cure"]
+            )
         with self._file.held() as votes:
-            compared = islice(_votes_in_question(votes, height), VOTES_COMPARED_MAX)
-            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in compared)))
+            checkpoint_status = await self._compare(client, votes, height)
             block_hash = _uncontradicted_hash(checkpoint_status, height, votes)
+            # Only now, so that a higher vote on this chain cannot hide a conflicting one in the file.
+            self._learn(votes, self._votes_on_chain(checkpoint_status))
             vote = votes.at(height)
-            if vote is None or anew:
+            if vote is None or anew or vote.sequence == UNKNOWN_SEQUENCE:
                 vote = await self._draft(client, height, block_hash)
                 votes.keep(vote)
             return await self._submit(client, votes, vote)
+
+    async def _compare(self, client: NodeApi, votes: VoteLog, height: int) -> Checkpoints:
+        """Return the node's checkpoints and its blocks at the heights in question. Record votes for other branches."""
+        while True:
+            compared = islice(_votes_in_question(votes, height), VOTES_COMPARED_MAX)
+            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in compared)))
+            if not self._learn(votes, self._votes_elsewhere(checkpoint_status, votes)):
+                return checkpoint_status
+
+    def _votes_on_chain(self, checkpoint_status: Checkpoints) -> Iterator[Vote]:
+        for block in checkpoint_status.blocks.values():
+            if self._key.public in block.approvals:
+                yield Vote(height=block.height, hash=block.hash, sequence=UNKNOWN_SEQUENCE, time_ms=0)
+
+    def _votes_elsewhere(self, checkpoint_status: Checkpoints, votes: VoteLog) -> Iterator[Vote]:
+        """Yield the key's validly signed votes for other branches that are neither recorded nor abandoned."""
+        from ....consensus.base.errors import ConsensusError
+        from ....consensus.payloads import Checkpoint
+        from ....consensus.statement import Statement
+        from ....consensus.validation import check_payload_hash
+
+        for text in checkpoint_status.other_votes:
+            with suppress(ConsensusError, ValueError):
+                statement = Statement.decode(bytes.fromhex(text))
+                block = statement.decode_payload()
+                if statement.author != self._key.public or not isinstance(block, Checkpoint):
+                    continue
+                if votes.at(block.height) is not None or not statement.has_valid_signature(self._network_id):
+                    continue
+                check_payload_hash(statement)
+                if all(vote.hash != block.block_hash for vote in self._file.abandoned()):
+                    yield Vote(
+                        height=block.height,
+                        hash=block.block_hash,
+                        sequence=statement.header.sequence,
+                        time_ms=statement.header.claimed_time_ms,
+                    )
+
+    def _learn(self, votes: VoteLog, found: Iterable[Vote]) -> bool:
+        """Record those of the key's votes that its file lacks, and return whether there were any."""
+        missing = {vote.height: vote for vote in found if votes.at(vote.height) is None}
+        for height in sorted(missing):
+            votes.keep(missing[height])
+        if missing:
+            _log.warning(
+                "%s lacked this key's vote for block %d, which the node knows and which is now recorded; "
+                "unless that file was lost or restored, make sure that no second witness uses the key",
+                self._file.path,
+                max(missing),
+            )
+        return bool(missing)
 
     async def _draft(self, client: NodeApi, height: int, block_hash: bytes) -> Vote:
         account = await client.account(self._key.public)
@@ -187,11 +254,12 @@ def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Vot
     if vote is None:
         return found
     here = checkpoint_status.chain.get(vote.height)
-    instead = f"ends at height {checkpoint_status.height}" if here is None else f"has {here.hex()} there"
+    found_text, advice = describe_lost_vote(
+        vote, here, tip=checkpoint_status.height, is_alone=len(checkpoint_status.administrators) == 1
+    )
     raise Contradiction(
-        f"this key signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}",
-        advice=f"if this persists, ask the other administrators to run: facechain checkpoint create {vote.height}; "
-        "if there are none, this node is on the wrong chain",
+        f"this key {found_text}",
+        advice=advice,
     ).with_values(
         expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
         got=f"a tip at {checkpoint_status.height}" if here is None else here.hex(),

@@ -4,18 +4,20 @@ A vote is written to disk before it is signed, so after a crash the key can repe
 contradict it. An incomplete last line was never signed and is discarded.
 
     votes/KEY-NETWORK.jsonl    {"height": …, "hash": …, "sequence": …, "time_ms": …}
+    votes/abandoned/KEY-NETWORK.jsonl    the same, for votes that the operator has given up with their blocks
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+import os
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
-from ....media.files.atomic_write import sync_folder
+from ....media.files.atomic_write import sync_folder, write_durably
 from ....media.system.file_access import sync_descriptor
 from ....media.system.file_locks import lock
 from ..base.errors import CheckFailedError
@@ -25,10 +27,13 @@ if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
 
 FOLDER: Final = "votes"
+ABANDONED_FOLDER: Final = "abandoned"
 NAME_BYTES: Final = 8
 PRIVATE_MODE: Final = 0o700
 VOTES_IN_MEMORY: Final = 1_024
 """A witness keeps at least this many of its highest votes in memory. A year of load adds over 100,000."""
+UNKNOWN_SEQUENCE: Final = 2**53 - 1
+"""The sequence number of a vote that was learnt from the chain. No statement can have it, so none is signed twice."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,15 +144,64 @@ class VoteFile:
         name = "-".join(part[:NAME_BYTES].hex() for part in (key, network_id))
         return cls(data_dir.root / FOLDER / f"{name}.jsonl")
 
+    @classmethod
+    def all_of(cls, data_dir: DataDir, network_id: bytes) -> list[Self]:
+        """Return the vote files of all keys that have voted on a network from a data directory."""
+        paths = (data_dir.root / FOLDER).glob(f"*-{network_id[:NAME_BYTES].hex()}.jsonl")
+        return [cls(path) for path in sorted(paths)]
+
+    @property
+    def key_prefix(self) -> str:
+        """The first digits of the key, as in the file's name."""
+        return self.path.name.partition("-")[0]
+
+    @property
+    def abandoned_path(self) -> Path:
+        """The file that keeps the votes which `abandon` has taken out of this one."""
+        return self.path.parent / ABANDONED_FOLDER / self.path.name
+
     @contextmanager
     def held(self) -> Iterator[VoteLog]:
         """Lock the file against other processes, waiting if necessary, and yield its votes."""
-        self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-        with self.path.open("a+b") as file:
-            lock(file.fileno(), wait=True)
-            sync_folder(self.path.parent)
+        with self._locked() as file:
             if self._log is None:
                 self._log = VoteLog(file, str(self.path))
             else:
                 self._log.continue_with(file)
             yield self._log
+
+    @contextmanager
+    def _locked(self) -> Iterator[BinaryIO]:
+        self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+        while True:
+            with self.path.open("a+b") as file:
+                lock(file.fileno(), wait=True)
+                if os.path.samestat(os.fstat(file.fileno()), self.path.stat()):  # else `abandon` replaced it
+                    sync_folder(self.path.parent)
+                    yield file
+                    return
+
+    def read(self) -> list[Vote]:
+        """Return the votes in the order of the file, without locking or changing it."""
+        return _read(self.path)
+
+    def abandoned(self) -> list[Vote]:
+        """Return the votes that were given up."""
+        return _read(self.abandoned_path)
+
+    def abandon(self, is_lost: Callable[[Vote], bool]) -> None:
+        """Move the votes that `is_lost` selects to the file of abandoned votes. They no longer bind the key."""
+        with self._locked():
+            votes = self.read()
+            record = dict.fromkeys((*self.abandoned(), *filter(is_lost, votes)))
+            self.abandoned_path.parent.mkdir(mode=PRIVATE_MODE, exist_ok=True)
+            write_durably(self.abandoned_path, b"".join(vote.encode() for vote in record))
+            write_durably(self.path, b"".join(vote.encode() for vote in votes if not is_lost(vote)))
+
+
+def _read(path: Path) -> list[Vote]:
+    try:
+        with path.open("rb") as lines:
+            return [Vote.decode(line, str(path)) for line in lines if line.endswith(b"\n")]
+    except FileNotFoundError:
+        return []

@@ -1,0 +1,39 @@
+"""Finds statements in stale blocks, which are those outside the active chain.
+
+They have no effect on the chain, but their authors have signed them. Calls read the store, so make them in an
+executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from threading import Lock
+
+from ...consensus.chain import BlockTree
+from ...consensus.enums_and_permissions import Kind
+from ...consensus.statement import Statement
+from .chain_index import ChainReader
+
+
+class StaleStatements:
+    """Searches the stale blocks for statements of some kinds, and decodes each block only once. Thread-safe."""
+
+    def __init__(self, *kinds: Kind) -> None:
+        self._kinds = kinds
+        self._by_block: dict[bytes, Sequence[Statement]] = {}
+        self._lock = Lock()
+
+    def find(self, tree: BlockTree, chain: ChainReader) -> list[Statement]:
+        """Return those statements. A block that was never connected may be invalid, and so may they."""
+        stored = (node for node in tree.nodes.copy().values() if node.has_body and not node.invalid)
+        stale = [node.hash for node in stored if chain.block_hash(node.height) != node.hash]
+        with self._lock:
+            known, self._by_block = self._by_block, {}
+            for block_hash in stale:
+                if block_hash in known:
+                    self._by_block[block_hash] = known[block_hash]
+                elif (body := chain.body(block_hash)) is not None:
+                    self._by_block[block_hash] = [
+                        item for item in body.statements if item.kind in self._kinds
+                    ]
+            return [item for items in self._by_block.values() for item in items]
