@@ -46,6 +46,7 @@ from .mining.backends import backend_from_setting
 from .mining.catch_up import CatchUp, PeerProgress
 from .mining.controller import MinerController, MiningSituation, mining_situation
 from .mining.pacing import CONFIRMING_BLOCKS
+from .mining.recent_peers import RecentPeers
 from .mining.staggered_start import has_mined_recent_blocks
 from .mining.worker_pool import MiningWorkerPool
 from .open_file_limit import api_connections_max
@@ -141,8 +142,12 @@ class Node:
                 config.mining_workers, backend_from_setting(config.mining_backend)
             )
         self.miner = self._build_miner()
+        self._recent_peers = RecentPeers(config.data_dir)
         self._catch_up = CatchUp(
-            config.layout.store / CATCH_UP_NAME, self._peer_progress, has_blocks=chain.tree.tip.height > 0
+            config.layout.store / CATCH_UP_NAME,
+            self._peer_progress,
+            has_blocks=chain.tree.tip.height > 0,
+            holds_miner=self.miner is not None and config.mining_catch_up,
         )
         self._registered_height = 0
         """The height of the last block with a registration that was connected since the start."""
@@ -261,6 +266,8 @@ class Node:
                 ]
                 if self.miner is not None:
                     running.append(tasks.create_task(self._mine(self.miner), name="miner"))
+                    remembering = self._catch_up.remember_peers(self._recent_peers, self._peer_keys)
+                    running.append(tasks.create_task(remembering, name="recent peers"))
                 else:
                     running.append(tasks.create_task(self._catch_up.without_mining(), name="catch-up"))
                 await stop.wait()
@@ -316,11 +323,17 @@ class Node:
             except StoreError as error:
                 _log.warning("mining is paused until the store works again: %s", error)
 
+    def _peer_keys(self) -> list[bytes]:
+        return [link.node_key for link in self.hub.links.values() if self.hub.sync.has_status(link.id)]
+
     def _peer_progress(self) -> PeerProgress:
         sync, admin = self.hub.sync, self.peering.admin
-        heights = [link.claimed_height for link in admin.named_links() if sync.has_status(link.id)]
+        has_named, recent = bool(self.config.peers or admin.named()), self._recent_peers.keys
+        links = [link for link in self.hub.links.values() if link.node_key in recent]
+        links = admin.named_links() if has_named else links
+        heights = [link.claimed_height for link in links if sync.has_status(link.id)]
         return PeerProgress(
-            has_peers=bool(self.config.peers or admin.named()),
+            has_peers=has_named or bool(recent),
             is_answered=bool(heights),
             is_behind=max(heights, default=0) > self.chain.tree.tip.height or sync.is_behind(),
         )

@@ -132,24 +132,34 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
     emit({**numbers, "tables": tables}, as_json=as_json, lines=lines)
 
 
-@db.command(epilog=examples("facechain db backup --out /backup/facechain-2026-11-23"))
+@db.command(
+    epilog=examples(
+        "facechain db backup --out /backup/facechain-2026-11-23",
+        "facechain db backup --out /backup/facechain-2026-11-23 --with-keys",
+    )
+)
 @folder_option("--out", required=True, help="New or empty folder for the backup.")
+@click.option(
+    "--with-keys",
+    is_flag=True,
+    help="Also copy the private keys, seeds and all else that a new server needs. Keep such a backup secret.",
+)
 @maintained_data_dir_option
 @json_option
-def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
+def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = False) -> None:
     """Back up a data directory, also while its node runs.
 
     The backup contains a consistent copy of the store, the image files, the list of hidden images, tokens,
-    settings, the outbox and the record of your checkpoint votes. It contains no private keys. The command
-    lists what it copied and what it left out. If it is interrupted, run it again: the unfinished backup is
-    recognised and replaced.
+    settings, the outbox and the record of your checkpoint votes. It contains private keys only with
+    --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
+    unfinished backup is recognised and replaced.
     """
     from ...node.maintenance.backups.backup import back_up
     from ...node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     with bars() as progress:
-        done = back_up(data_dir, out, progress)
+        done = back_up(data_dir, out, progress, with_keys=with_keys)
     content = {"out": str(done.out), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
     _emit_copy(content, done, others="left_out", as_json=as_json)
 
@@ -178,31 +188,66 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
 
 
 @db.command(
-    epilog=examples("facechain db restore /backup/today", "facechain db restore /backup/today --replace")
+    epilog=examples(
+        "facechain db restore /backup/today",
+        "facechain db restore /backup/today --replace",
+        "facechain db restore /backup/today --abandon-final-blocks",
+    )
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
 @click.option(
     "--allow-damaged", is_flag=True, help="Restore the intact files of an unfinished or damaged backup."
 )
+@click.option(
+    "--abandon-final-blocks",
+    is_flag=True,
+    help="Give up the final blocks that the backup lacks, so that your keys can vote again. Use it only if no "
+    "other node has them. Without --replace, an earlier restore of BACKUP is kept.",
+)
 @maintained_data_dir_option
 @json_option
-def restore(*, backup: Path, replace: bool, allow_damaged: bool, data_dir: DataDir, as_json: bool) -> None:
+def restore(
+    *,
+    backup: Path,
+    replace: bool,
+    allow_damaged: bool,
+    data_dir: DataDir,
+    as_json: bool,
+    abandon_final_blocks: bool = False,
+) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
     Missing and damaged image files are restored, and images that were hidden in the backup are hidden again.
-    Settings, tokens, the outbox and the record of your checkpoint votes are restored only if the data
-    directory has none, since the present ones are newer.
+    Keys, settings, tokens, the outbox and the record of your checkpoint votes are restored only where the data
+    directory has none, since the present ones are newer. The command warns if your keys have voted for blocks
+    that the backup lacks.
 
     If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
     exits with 2.
 
-    After a restore, a miner with configured peers waits until it has caught up with one of them.
+    After a restore, a miner that had peers waits until it has caught up with one of them.
     """
+    import dataclasses
+
+    from ...node.client.witnessing.lost_votes import review_restore
     from ...node.maintenance.backups.restore import restore as put_back
+    from ...node.maintenance.stored_chain import stored_chain
 
     with bars() as progress:
-        done = put_back(backup, data_dir, replace=replace, allow_damaged=allow_damaged, progress=progress)
+        done = put_back(
+            backup,
+            data_dir,
+            replace=replace,
+            allow_damaged=allow_damaged,
+            may_continue=abandon_final_blocks,
+            progress=progress,
+        )
+    with stored_chain(data_dir) as chain:
+        notes = review_restore(
+            data_dir, chain, abandon=abandon_final_blocks, has_old_votes=done.has_old_votes
+        )
+    done = dataclasses.replace(done, warnings=(*done.warnings, *notes))
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
     _emit_copy(content, done, others="kept", as_json=as_json)
 

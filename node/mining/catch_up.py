@@ -3,6 +3,9 @@
 Such a node has forgotten the newest blocks that its key signed. If it mined at once, it would sign those heights
 again, and every node would report the key as possibly stolen. A marker file beside the store records the
 need to catch up, so that it survives a restart.
+
+The miner waits for a configured peer, or without one for a node that was connected before (`recent_peers`). If it
+knows of neither, it waits a few seconds, in case a node dials it that joined after the backup was made.
 """
 
 from __future__ import annotations
@@ -10,20 +13,26 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from .recent_peers import RecentPeers
+
 POLL_SECONDS: Final = 0.1
 FIRST_START_SECONDS: Final = 2.0
 """How long a miner without blocks waits for its peers, in case the network is not new but the data directory is."""
+REDIAL_SECONDS: Final = 10.0
+"""How long a restored miner that knows of no peer waits for one. A node dials its configured peers every 5 s."""
+DAY_SECONDS: Final = 86_400
 
 WAITING: Final = (
-    "mining waits until the node has caught up with a configured peer, so that it signs no height twice"
+    "mining waits until the node has caught up with one of its peers, so that it signs no height twice"
 )
 OVERRIDE: Final = (
-    "start one of those peers; if no other node has newer blocks, restart this one with "
+    "start one of those peers, or add one with 'facechain peers add HOST:PORT'; "
+    "if no other node has newer blocks, restart this one with "
     "FACECHAIN_NODE_MINING_CATCH_UP=false"
 )
 
@@ -32,12 +41,12 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerProgress:
-    """How a node compares with the peers that its operator has configured."""
+    """How a node compares with the peers that it waits for: the configured ones, or else the recent ones."""
 
     has_peers: bool
-    """Whether any peer is configured."""
+    """Whether there is any such peer."""
     is_answered: bool
-    """Whether a configured peer is connected and has reported its height."""
+    """Whether one of them is connected and has reported its height."""
     is_behind: bool
     """Whether one of those has reported more blocks, or the node is downloading a better chain."""
 
@@ -45,28 +54,64 @@ class PeerProgress:
 class CatchUp:
     """Decides when a starting node may mine."""
 
-    def __init__(self, marker: Path, progress: Callable[[], PeerProgress], *, has_blocks: bool) -> None:
-        """`marker` is the file that exists while the node may have forgotten blocks."""
+    def __init__(
+        self,
+        marker: Path,
+        progress: Callable[[], PeerProgress],
+        *,
+        has_blocks: bool,
+        holds_miner: bool = False,
+    ) -> None:
+        """`marker` is the file that exists while the node may have forgotten blocks.
+
+        `holds_miner` says that `before_mining` will be called and enabled.
+        """
         self._marker, self._progress, self._has_blocks = marker, progress, has_blocks
         self._has_forgotten = marker.exists()
-        self.is_waiting = False
-        """Whether a miner is being held back."""
+        self.is_waiting = holds_miner and self._has_forgotten
+        """Whether a miner is being held back. It is set before the API opens, because witnesses wait too."""
 
     async def before_mining(self, *, is_enabled: bool) -> None:
         """Return once the miner may start. `is_enabled` is the setting `mining_catch_up`."""
-        if is_enabled and (self._has_forgotten or not self._has_blocks):
-            patience = None if self._has_forgotten else time.monotonic() + FIRST_START_SECONDS
-            while (found := self._progress()).has_peers and not _is_level(found):
-                if patience is not None and not found.is_answered and time.monotonic() >= patience:
-                    break
-                if not self.is_waiting and (self._has_forgotten or found.is_answered):
-                    self.is_waiting = True
-                    _log.warning("%s; %s", WAITING, OVERRIDE)
-                await asyncio.sleep(POLL_SECONDS)
+        if is_enabled and self._has_forgotten:
+            await self._after_forgetting()
+        elif is_enabled and not self._has_blocks:
+            await self._at_first_start()
         if self.is_waiting:
             self.is_waiting = False
             _log.info("mining starts")
         self._remove_marker()
+
+    async def _after_forgetting(self) -> None:
+        self.is_waiting, end = True, time.monotonic() + REDIAL_SECONDS
+        if self._progress().has_peers:
+            _log.warning("%s; %s", WAITING, OVERRIDE)
+        else:
+            _log.info("mining waits %g s, in case a node with newer blocks connects", REDIAL_SECONDS)
+        while True:
+            found = self._progress()
+            if found.has_peers and _is_level(found):
+                return
+            if not found.has_peers and not found.is_behind and time.monotonic() >= end:
+                return
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _at_first_start(self) -> None:
+        end = time.monotonic() + FIRST_START_SECONDS
+        while (found := self._progress()).has_peers and not _is_level(found):
+            if not found.is_answered and time.monotonic() >= end:
+                return
+            if found.is_answered and not self.is_waiting:
+                self.is_waiting = True
+                _log.warning("%s; %s", WAITING, OVERRIDE)
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def remember_peers(self, recent: RecentPeers, connected: Callable[[], Iterable[bytes]]) -> None:
+        """Keep `recent` up to date with the node keys of the `connected` peers, except while the miner waits."""
+        while True:
+            if not self.is_waiting:
+                recent.note(connected(), day=int(time.time()) // DAY_SECONDS)
+            await asyncio.sleep(5 * POLL_SECONDS)
 
     async def without_mining(self) -> None:
         """Remove the marker once a node that does not mine has caught up."""

@@ -9,7 +9,7 @@ without it, and pass for the backup of an earlier release, which has no list.
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Final
@@ -38,6 +38,8 @@ class BackupMarker:
     state: BackupState
     contents_sha256: str | None = None
     """Hash of a complete backup's list of contents, in hex."""
+    with_keys: bool = False
+    """Whether the backup was made with private keys. Only then are such files in its folder the backup's own."""
 
 
 class BackupUnusable(StoreError):
@@ -57,7 +59,11 @@ def read_marker(store: Path) -> BackupMarker | None:
                 f"{path} has the format {str(fields['format'])[:40]!r}, but this release reads {FORMAT}; "
                 "use the release that made the backup"
             )
-        return BackupMarker(state=BackupState(fields["state"]), contents_sha256=fields["contents_sha256"])
+        return BackupMarker(
+            state=BackupState(fields["state"]),
+            contents_sha256=fields["contents_sha256"],
+            with_keys=fields.get("with_keys") is True,
+        )
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, KeyError, TypeError) as error:
@@ -82,4 +88,4 @@ def release_backup(store: Path) -> None:
         return
     if marker.state is BackupState.UNFINISHED:
         raise BackupUnusable(f"{store.parent} is a backup that was never finished; use another backup")
-    write_marker(store, BackupMarker(state=BackupState.IN_USE))
+    write_marker(store, replace(marker, state=BackupState.IN_USE, contents_sha256=None))

@@ -8,6 +8,7 @@ So is what the node's stale blocks show as withdrawn or erased from another data
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
@@ -35,8 +36,27 @@ class BatchWithdrawn(RefusedError):
 
 
 def is_final(group: OutboxBatch) -> bool:
-    """Return whether a batch has been seen below a checkpoint, so that it cannot leave the chain."""
+    """Return whether a batch has been seen below a checkpoint, so that only a restore can lose it."""
     return (group.path / FINAL_FILE).exists()
+
+
+def forget_finality(outbox: Outbox) -> None:
+    """Have the next resumption check every batch again, because a restored node may lack even final ones."""
+    for group in filter(is_final, outbox.groups()):
+        before = group.path.stat()
+        (group.path / FINAL_FILE).unlink()
+        os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def signed_sequence(group: OutboxBatch) -> float:
+    """Return the sequence number of a batch's first part, or infinity if that is not signed.
+
+    Lost batches keep their ids, and so their links, only if they are sent again in this order.
+    """
+    with suppress(CheckFailedError, DecodeError):  # its delivery reports the damage
+        if (statement := group.statement("part-0000")) is not None:
+            return statement.sequence
+    return math.inf
 
 
 def note_withdrawal(outbox: Outbox, target: bytes) -> None:
@@ -44,7 +64,7 @@ def note_withdrawal(outbox: Outbox, target: bytes) -> None:
     for group in outbox.groups():
         # A damaged batch cannot be sent either.
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
-            if not is_final(group) and (slot := statement_slots(group).get(target.hex())):
+            if slot := statement_slots(group).get(target.hex()):
                 _mark_withdrawn(group, slot)
 
 

@@ -6,19 +6,25 @@ node has it. Otherwise the operator must abandon it, and with it the promise tha
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
+from ..auditing.trust_store import TrustStore
+from ..base.errors import CheckFailedError
+from ..submitting.lost_batches import forget_finality
+from ..submitting.outbox import Outbox
 from .vote_file import VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Iterator
 
     from ...settings.data_dir import DataDir
     from ..base.low_level_client import NodeApi
     from .vote_file import Vote
 
-ABANDON_COMMAND: Final = "facechain db restore BACKUP --abandon-final-blocks"
+_RESTORE_ADVICE: Final = (
+    "if another node has that block, add it as a peer; "
+    "if none has, stop the node and run `facechain db restore BACKUP --abandon-final-blocks`"
+)
 
 
 def describe_lost_vote(vote: Vote, here: bytes | None, *, tip: int, is_alone: bool) -> tuple[str, str]:
@@ -28,64 +34,121 @@ def describe_lost_vote(vote: Vote, here: bytes | None, *, tip: int, is_alone: bo
     """
     instead = f"ends at height {tip}" if here is None else f"has {here.hex()} there"
     found = f"signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}"
-    advice = (
-        "if another node has that block, add it with `facechain peers add HOST:PORT`; "
-        f"if none has, stop the node and run `{ABANDON_COMMAND}`"
-    )
     if is_alone:
-        return f"{found}: votes/ is newer than the store, as after restoring an older backup", advice
+        return f"{found}: votes/ is newer than the store, as after restoring an older backup", _RESTORE_ADVICE
     return found, (
         f"after a partition, ask the other administrators to run `facechain checkpoint create {vote.height}`; "
-        f"after restoring an older backup, votes/ is newer than the store: {advice}"
+        f"after restoring an older backup, votes/ is newer than the store: {_RESTORE_ADVICE}"
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LostVotes:
-    """One key's votes for blocks that a stored chain lacks."""
-
-    file: VoteFile
-    votes: frozenset[Vote]
+class Chain(Protocol):
+    """The chain of a node that is not running."""
 
     @property
-    def highest(self) -> Vote:
-        return max(self.votes, key=lambda vote: vote.height)
+    def network_id(self) -> bytes: ...
 
-    def abandon(self) -> str:
-        """Release the key from these votes, and return a sentence that says so."""
-        self.file.abandon(self.votes.__contains__)
-        return (
-            f"abandoned the lost blocks up to {self.highest.height}, for which key {self.file.key_prefix} had voted; "
-            f"{self.file.abandoned_path} keeps those votes as a record"
-        )
+    @property
+    def height(self) -> int: ...
 
-    def warning(self) -> str:
-        """Return a sentence that says what these votes mean for a restored node, and how to go on."""
-        return (
-            f"votes/ is newer than the backup: key {self.file.key_prefix} has voted for block {self.highest.height}, "
-            "which the restored chain lacks, so it will not vote again until that block is back. If another node "
-            "has it, start this one with --peers HOST:PORT. If none has, run this command again with "
-            "--abandon-final-blocks"
-        )
+    @property
+    def final_height(self) -> int: ...
+
+    def block_hash(self, height: int) -> bytes | None: ...
 
 
-def find_lost_votes(
-    data_dir: DataDir, network_id: bytes, *, final_height: int, block_hash: Callable[[int], bytes | None]
-) -> list[LostVotes]:
-    """Return, for each key, its votes above the checkpoint for blocks that `block_hash` does not give."""
+def _lost_votes(data_dir: DataDir, chain: Chain) -> Iterator[tuple[VoteFile, list[Vote]]]:
+    """Yield each key's file with its votes above the checkpoint for blocks that the chain lacks, lowest first."""
+    for file in VoteFile.all_of(data_dir, chain.network_id):
+        above = (vote for vote in file.read() if vote.height > chain.final_height)
+        if lost := [vote for vote in above if chain.block_hash(vote.height) != vote.hash]:
+            yield file, sorted(lost, key=lambda vote: vote.height)
+
+
+def stored_refusals(data_dir: DataDir, chain: Chain) -> list[tuple[str, str]]:
+    """Return, for each key of a data directory that has voted for a block which the chain lacks, that fact and advice."""
     found = []
-    for file in VoteFile.all_of(data_dir, network_id):
-        above = (vote for vote in file.read() if vote.height > final_height)
-        if lost := frozenset(vote for vote in above if block_hash(vote.height) != vote.hash):
-            found.append(LostVotes(file=file, votes=lost))
+    try:
+        lost = list(_lost_votes(data_dir, chain))
+    except CheckFailedError as error:
+        return [(error.message, error.advice or "")]
+    for file, (*_, vote) in lost:
+        text = f"key {file.key_prefix} has voted for block {vote.height}, which the stored chain lacks"
+        found.append((f"votes/ is newer than the store: {text}", _RESTORE_ADVICE))
     return found
+
+
+def review_restore(data_dir: DataDir, chain: Chain, *, abandon: bool, has_old_votes: bool) -> list[str]:
+    """Bring the client's files into line with a restored chain, and return what the operator must know about votes.
+
+    With `abandon`, the keys are released from their votes for lost blocks. `has_old_votes` says that the votes, or
+    the keys without any, came from the backup too, so that later votes are unknown.
+    """
+    forget_finality(Outbox.of(data_dir))
+    try:
+        lost = list(_lost_votes(data_dir, chain))
+    except CheckFailedError as error:
+        if abandon:
+            raise
+        return [error.diagnostics()]
+    if abandon:
+        return _abandon(data_dir, chain, lost)
+    if lost:
+        return [
+            f"votes/ is newer than the backup: key {file.key_prefix} has voted for block {votes[-1].height}, which the "
+            "restored chain lacks, so it will not vote until that block is back. If another node has it, start this "
+            "one with --peers HOST:PORT. If none has, run this command again with --abandon-final-blocks"
+            for file, votes in lost
+        ]
+    if not has_old_votes:
+        return []
+    warning = (
+        f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {chain.height} "
+        "final. If another node may have such blocks, start this one with --peers HOST:PORT. Otherwise starting it "
+        "abandons them, and other blocks become final in their place. Never start the old server again"
+    )
+    return [warning]
+
+
+def _abandon(data_dir: DataDir, chain: Chain, lost: list[tuple[VoteFile, list[Vote]]]) -> list[str]:
+    notes = _forget_audits(data_dir, chain)
+    for file, votes in lost:
+        file.abandon(frozenset(votes).__contains__)
+        notes.append(
+            f"abandoned the lost blocks up to {votes[-1].height}, for which key {file.key_prefix} had voted; "
+            f"{file.abandoned_path} keeps those votes as a record"
+        )
+    if not lost:
+        return [*notes, "votes/ has no vote for a block that the chain lacks, so none was abandoned"]
+    notes.append(
+        "start the node and run `facechain submit --resume` before you publish anything else, so that lost batches "
+        "keep their links; then repeat the withdrawals, erasures and role changes that were lost"
+    )
+    return notes
+
+
+def _forget_audits(data_dir: DataDir, chain: Chain) -> list[str]:
+    """Set aside what this data directory's own audits remember of the lost blocks."""
+    seen = TrustStore(data_dir.audits, chain.network_id).own().seen
+    (data_dir.audits / f"{chain.network_id.hex()}.headers").unlink(missing_ok=True)
+    if seen is None or chain.block_hash(seen.height) == seen.block_hash:
+        return []
+    link = data_dir.audits / f"{chain.network_id.hex()}.link"
+    record = link.replace(link.with_suffix(f".abandoned-{seen.height}"))
+    return [f"your own audits remembered the lost checkpoint {seen.height}, which is now in {record}"]
 
 
 async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -> list[tuple[str, str]]:
     """Return what keeps each administrator's key of a data directory from voting on the node's chain, with advice."""
     found = []
     for file in VoteFile.all_of(data_dir, network_id):
-        highest = max(reversed(file.read()), key=lambda vote: vote.height, default=None)
+        try:
+            highest = max(file.read(), key=lambda vote: vote.height, default=None)
+        except CheckFailedError as error:
+            found.append((error.message, error.advice or ""))
+            continue
+        except OSError:  # the witness may run as another user
+            continue
         if highest is None:
             continue
         status = await client.checkpoints(at=(highest.height,))

@@ -1,7 +1,7 @@
 """Implements `db backup`, which copies a consistent snapshot of the store and the other files, even while a node runs.
 
-The backup is itself a data directory, without private keys, so every `db` command and `node start` work on
-it. The copy is checked for damage, and removed if it has any. It is marked as unfinished before the first
+The backup is itself a data directory, so every `db` command and `node start` work on it. It has private keys only on
+request. The copy is checked for damage, and removed if it has any. It is marked as unfinished before the first
 byte is copied, and as complete after the last is on disk (see `contents`). During the copy, a running node
 cannot reuse freed space in its LMDB database, so the database file may grow.
 """
@@ -9,14 +9,16 @@ cannot reuse freed space in its LMDB database, so the database file may grow.
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.files.temporary import is_temporary
 from ...index.chain_index import TIP_KEY
-from ...settings.data_dir import DataDir
+from ...settings.data_dir import PRIVATE_MODE, DataDir
 from ...settings.run_as_data_dir_owner import Access, access_to, current_access
 from ...store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
 from ...store.errors import INTACT
@@ -27,10 +29,12 @@ from ..errors import MaintenanceRefused, StoreDamage
 from ..open_store import ReadOnlyStore, require_store
 from ..progress import Progress, silent
 from ..replace_data_file import require_disk_space, sync_file
-from .contents import SAVED_NAMES, finish_backup, inspect_backup
+from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
+from .named_files import files_named_elsewhere
 from .non_store_files import (
     CONTENTS_NAME,
     OF_THE_VOLUME,
+    PRIVATE_FILE_MODE,
     Copied,
     check_links,
     files_left_out,
@@ -39,8 +43,10 @@ from .non_store_files import (
     size_of_files,
 )
 
-_OTHER_NAMES: Final = (CONTENTS_NAME, *SAVED_NAMES)
-"""Everything that a backup creates beside the folder of its store."""
+KEYS_WARNING: Final = (
+    "this backup is secret, because it has the private keys and seeds; "
+    "if a key has a passphrase, keep that separately"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,16 +63,22 @@ class Backup:
     left_out: tuple[str, ...] = ()
     """Names of the files and folders that were not copied.
 
-    A backup omits private keys, logs and unknown files. A restore skips items that already exist.
+    A backup omits logs, private keys unless asked, and unknown files. A restore skips items that already exist.
     """
     image_store: str | None = None
     """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
     warnings: tuple[str, ...] = ()
     """Sentences about what was damaged, or could not be checked."""
 
+    @property
+    def has_old_votes(self) -> bool:
+        """Whether a restore brought votes or keys into a data directory that had no newer record of votes."""
+        restored = {item.name for item in self.files if item.files}
+        return "votes" in restored or ("keys" in restored and "votes" not in self.left_out)
 
-def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
-    """Copy a data directory, without its private keys, to the folder `out`.
+
+def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_keys: bool = False) -> Backup:
+    """Copy a data directory to the folder `out`. Its private keys and seeds are copied only `with_keys`.
 
     `out` must be new or empty, or contain only an unfinished backup, which is replaced.
 
@@ -77,9 +89,10 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
     marker = read_marker(layout.store)
     if marker is not None and marker.state is not BackupState.IN_USE:
         inspect_backup(layout.root).require_whole()  # else a backup of this backup would hide its damage
-    broken_links = check_links(layout.root)
+    broken_links = check_links(layout.root, with_keys=with_keys)
     # `reading` switches back to the user with whose rights the data directory is read.
-    needed, reading = size + size_of_files(layout.root), current_access()
+    needed, reading = size + size_of_files(layout.root, with_keys=with_keys), current_access()
+    notes = [KEYS_WARNING, *files_named_elsewhere(layout)] if with_keys else []
     with access_to(out)():
         copy = DataDir(root=out)
         _check_target(copy)
@@ -89,18 +102,30 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
             _check_target(copy)  # another backup may have finished there meanwhile
             try:
                 _clear(copy)
-                write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED))
+                write_marker(copy.store, BackupMarker(state=BackupState.UNFINISHED, with_keys=with_keys))
+                if with_keys:
+                    with suppress(OSError):  # the top of a volume may belong to another user
+                        out.chmod(PRIVATE_MODE)
                 require_disk_space(out, needed)
                 progress("copy", 0, size)
-                done = _fill(copy, layout, reading, progress)
+                done = _fill(copy, layout, reading, progress, with_keys=with_keys)
             except BaseException:
                 _clear(copy)
                 shutil.rmtree(copy.store, ignore_errors=True)
                 raise
-    if not broken_links:
-        return done
-    note = f"these links in {layout.root} have no target, and were not copied: {join_names(broken_links)}"
-    return replace(done, warnings=(*done.warnings, note))
+        if with_keys and copy.open_secrets():
+            notes.append(f"the file system of {out} does not keep other users from reading the keys")
+    if broken_links:
+        notes.append(
+            f"these links in {layout.root} have no target, and were not copied: {join_names(broken_links)}"
+        )
+    return replace(done, warnings=(*done.warnings, *notes))
+
+
+def _other_names(copy: DataDir) -> tuple[str, ...]:
+    """Return everything that the backup in a folder creates beside its store. Other keys there are somebody's own."""
+    marker = read_marker(copy.store)
+    return (CONTENTS_NAME, *SAVED_NAMES, *(SECRET_NAMES if marker is not None and marker.with_keys else ()))
 
 
 def _check_target(copy: DataDir) -> None:
@@ -109,7 +134,7 @@ def _check_target(copy: DataDir) -> None:
     if copy.store.is_dir() and not copy.store.is_symlink():
         marker = read_marker(copy.store)
         if marker is not None and marker.state is BackupState.UNFINISHED:
-            found -= {copy.store.name, *_OTHER_NAMES}
+            found -= {copy.store.name, *_other_names(copy)}
         elif all(path.name == LOCK_NAME or is_temporary(path.name) for path in copy.store.iterdir()):
             found -= {copy.store.name}
     if found:
@@ -118,14 +143,14 @@ def _check_target(copy: DataDir) -> None:
 
 def _clear(copy: DataDir) -> None:
     """Delete what a backup has copied. Its marker stays, so that a crash leaves nothing that passes for a backup."""
-    for path in (copy.store / DATA_NAME, *(copy.root / name for name in _OTHER_NAMES)):
+    for path in (copy.store / DATA_NAME, *(copy.root / name for name in _other_names(copy))):
         if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         else:
             path.unlink(missing_ok=True)
 
 
-def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress) -> Backup:
+def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *, with_keys: bool) -> Backup:
     """Copy the store and the other files, list them, and mark the backup as complete."""
     with reading():
         genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
@@ -134,17 +159,17 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress) -
     with store:
         store.copy_to(copy.store)
     if genesis is not None:
-        copy.genesis_file.write_bytes(genesis)
+        write_file(copy.genesis_file, genesis, mode=PRIVATE_FILE_MODE if with_keys else 0o644)
     sync_file(copy.store / DATA_NAME)
     # After the store, so that its batches find their images.
-    files = save_files(layout.root, copy.root, reading=reading)
+    files = save_files(layout.root, copy.root, reading=reading, with_keys=with_keys)
     done = replace(
         check_copy(copy),
         files=files,
-        left_out=files_left_out(layout.root, copy.root),
+        left_out=files_left_out(layout.root, copy.root, with_keys=with_keys),
         image_store=image_store,
     )
-    damaged = finish_backup(copy.root, image_store, progress)
+    damaged = finish_backup(copy.root, image_store, progress, origin=layout.root, with_keys=with_keys)
     if not damaged:
         return done
     note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"

@@ -1,7 +1,7 @@
 """Writes a backup's list of contents, and checks a backup against it.
 
-The list has one JSON object per line. The first names the format and the S3 bucket that the backup does not
-include. Each of the others has the `path`, `bytes` and `sha256` of one file. The hash of the list itself is
+The list has one JSON object per line. The first names the format, the S3 bucket that the backup does not
+include, and the data directory. Each of the others has the `path`, `bytes` and `sha256` of one file. The hash of the list itself is
 in the backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and
 permissions are not compared, so a backup can be moved or copied.
 
@@ -29,10 +29,12 @@ from ...store.errors import INTACT
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import StoreDamage
 from ..progress import Progress, silent, with_progress
-from .non_store_files import CONTENTS_NAME, ITEMS, files_in
+from .non_store_files import CONTENTS_NAME, ITEMS, SECRET_ITEMS, files_in
 
 SAVED_NAMES: Final = ("genesis.json", *(item.saved_as or item.name for item in ITEMS))
 """The files and folders that a backup's list covers, besides the store's data file."""
+SECRET_NAMES: Final = tuple(item.name for item in SECRET_ITEMS)
+"""Those that it also covers in a backup with keys."""
 
 _DATA_FILE: Final = f"store/{DATA_NAME}"
 _IMAGE: Final = re.compile(r"objects/(?:.+/)?([0-9a-f]{64})")
@@ -68,6 +70,8 @@ class Inspection:
     """Number of files that were checked."""
     size_bytes: int = 0
     not_checked: list[str] = field(default_factory=list)
+    origin: str | None = None
+    """The path of the data directory that was backed up. Releases up to 0.7.0 did not record it."""
 
     @property
     def is_whole(self) -> bool:
@@ -90,7 +94,14 @@ class Inspection:
             raise BackupDamage(self.root, self.describe_faults(), has_store=_DATA_FILE not in self.faults)
 
 
-def finish_backup(root: Path, image_store: str | None, progress: Progress = silent) -> list[str]:
+def finish_backup(
+    root: Path,
+    image_store: str | None,
+    progress: Progress = silent,
+    *,
+    origin: Path | None = None,
+    with_keys: bool = False,
+) -> list[str]:
     """List the files of the backup in `root`, which must be on disk already, and mark it as complete.
 
     Returns the paths of the images that do not have the hash by which they are named.
@@ -99,7 +110,8 @@ def finish_backup(root: Path, image_store: str | None, progress: Progress = sile
     with staged(root / CONTENTS_NAME) as temporary:
         temporary.touch(mode=0o600)
         with temporary.open("w", encoding="ascii", newline="\n") as lines:
-            print(json.dumps({"format": FORMAT, "image_store": image_store}), file=lines)
+            place = None if origin is None else str(origin.absolute())
+            print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dir": place}), file=lines)
             for name in with_progress(names, progress, "list", len(names)):
                 digest = _sha256(root / name)
                 entry = {"path": name, "bytes": (root / name).stat().st_size, "sha256": digest}
@@ -107,7 +119,9 @@ def finish_backup(root: Path, image_store: str | None, progress: Progress = sile
                 if (image := _IMAGE.fullmatch(name)) and image[1] != digest:
                     damaged.append(name)
     sync_folder(root)
-    marker = BackupMarker(state=BackupState.COMPLETE, contents_sha256=_sha256(root / CONTENTS_NAME))
+    marker = BackupMarker(
+        state=BackupState.COMPLETE, contents_sha256=_sha256(root / CONTENTS_NAME), with_keys=with_keys
+    )
     write_marker(DataDir(root=root).store, marker)
     return damaged
 
@@ -117,8 +131,14 @@ def is_backup(layout: DataDir) -> bool:
     marker = read_marker(layout.store)
     if marker is not None:
         return marker.state is not BackupState.IN_USE
-    # Every data directory has a folder for keys, and no backup has.
-    return not layout.keys.exists()
+    # Every data directory has a folder for keys, and no backup without a list of contents has.
+    return (layout.root / CONTENTS_NAME).exists() or not layout.keys.exists()
+
+
+def has_keys(layout: DataDir) -> bool:
+    """Return whether the keys in a folder, if any, belong to a backup. Raises BackupUnusable."""
+    marker = read_marker(layout.store)
+    return (layout.root / CONTENTS_NAME).exists() if marker is None else marker.with_keys
 
 
 def inspect_backup(root: Path, *, hashes: bool = True, progress: Progress = silent) -> Inspection:
@@ -150,7 +170,8 @@ def inspect_backup(root: Path, *, hashes: bool = True, progress: Progress = sile
 def _compare_with_list(found: Inspection, *, hashes: bool, progress: Progress) -> None:
     unlisted = set(_saved_files(found.root))
     with (found.root / CONTENTS_NAME).open("rb") as lines:
-        image_store = json.loads(next(lines))["image_store"]
+        heading = json.loads(next(lines))
+        image_store, found.origin = heading["image_store"], heading.get("data_dir")
         for entry in with_progress(map(json.loads, lines), progress, "files", len(unlisted)):
             unlisted.discard(entry["path"])
             sha256 = entry["sha256"] if hashes else None
@@ -185,7 +206,7 @@ def _fault_of(path: Path, *, sha256: str | None, size_bytes: int | None = None) 
 
 
 def _saved_files(root: Path) -> Iterator[str]:
-    for name in (_DATA_FILE, *SAVED_NAMES):
+    for name in (_DATA_FILE, *SAVED_NAMES, *SECRET_NAMES):
         yield from (path.relative_to(root).as_posix() for path in files_in(root / name))
 
 

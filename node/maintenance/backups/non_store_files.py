@@ -1,7 +1,7 @@
 """Backs up and restores the files of a node's data directory, apart from the chain database (the store).
 
-Only files with known names are copied, since any other file may be a private key or a passphrase. The names
-of the files left out are reported.
+Only files with known names are copied, since any other file may be a passphrase or show a real face. Private keys
+and seeds are copied only on request. The names of the files left out are reported.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import os
 import sqlite3
 from collections.abc import Container, Iterator
 from contextlib import ExitStack, closing, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -18,8 +18,11 @@ from ....consensus.base.hashing import sha256
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.temporary import is_temporary, temporary_folder
 from ....media.system.file_access import sync_everything
+from ...keys.node_key import NODE_KEY_FILE
+from ...mining import recent_peers
 from ...settings.data_dir import PRIVATE_MODE, DataDir
 from ...settings.run_as_data_dir_owner import Access
+from ...wire.tls import CERTIFICATE_FILE
 from ..errors import MaintenanceRefused
 
 
@@ -38,6 +41,10 @@ class BackupItem:
     """
     is_optional: bool = False
     """Whether a backup goes on without this file if it cannot be copied, because a node can make it again."""
+    is_private: bool = False
+    """Whether copies get owner-only permissions, whatever the original has. A node refuses secrets that are open."""
+    is_appended: bool = False
+    """Whether this folder's files only grow. A restore then also completes those that are the start of its copy."""
 
 
 ITEMS: Final = (
@@ -49,14 +56,28 @@ ITEMS: Final = (
     BackupItem(name="images", is_merged=True),
     # Saved under another name, because a node started on the backup must not use it.
     BackupItem(name="config.toml", saved_as="saved-config.toml"),
-    BackupItem(name="api-token"),
-    BackupItem(name="admin-token"),
-    BackupItem(name="tokens"),
+    BackupItem(name="api-token", is_private=True),
+    BackupItem(name="admin-token", is_private=True),
+    BackupItem(name="tokens", is_private=True),
     BackupItem(name="outbox"),
-    BackupItem(name="votes"),
+    BackupItem(name="votes", is_appended=True),
     BackupItem(name="audits"),
     BackupItem(name="fetched"),
+    BackupItem(name=recent_peers.FILE_NAME),
 )
+
+SECRET_ITEMS: Final = (
+    BackupItem(name="keys", is_merged=True, is_private=True),
+    BackupItem(name="seeds", is_merged=True, is_private=True),
+    BackupItem(name="names", is_merged=True, is_private=True),
+    BackupItem(name="reviews", is_merged=True, is_private=True),
+    BackupItem(name="certificate", is_private=True),
+    BackupItem(name=NODE_KEY_FILE, is_private=True),
+    BackupItem(name=CERTIFICATE_FILE, is_private=True),
+)
+"""What only a backup with keys includes."""
+
+PRIVATE_FILE_MODE: Final = 0o600
 
 _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
@@ -85,28 +106,34 @@ class Copied:
     size_bytes: int
 
 
-def size_of_files(root: Path) -> int:
+def items_of(*, with_keys: bool) -> tuple[BackupItem, ...]:
+    """Return what a backup includes. With keys, all of it is private."""
+    return tuple(replace(item, is_private=True) for item in (*ITEMS, *SECRET_ITEMS)) if with_keys else ITEMS
+
+
+def size_of_files(root: Path, *, with_keys: bool = False) -> int:
     """Return the total size in bytes of the files that a backup copies besides the store."""
     total = 0
-    for item in ITEMS:
+    for item in items_of(with_keys=with_keys):
         for file in files_in(root / item.name):
             with suppress(FileNotFoundError):
                 total += file.stat().st_size
     return total
 
 
-def check_links(root: Path) -> list[str]:
+def check_links(root: Path, *, with_keys: bool = False) -> list[str]:
     """Return the paths, among those that a backup copies, of the links whose target is missing.
 
-    Raises MaintenanceRefused if a whole folder of images is such a link, as when its disk is not mounted.
+    Raises MaintenanceRefused if a whole folder of images or keys is such a link, as when its disk is not mounted.
     """
-    for folder in (root / item.name for item in ITEMS if item.is_merged):
+    items = items_of(with_keys=with_keys)
+    for folder in (root / item.name for item in items if item.is_merged):
         if _is_broken_link(folder):
             raise MaintenanceRefused(
                 f"{folder} is a link to {folder.readlink()}, which does not exist; "
                 "mount its disk, or remove the link"
             )
-    tops = (DataDir(root=root).genesis_file, *(root / item.name for item in ITEMS))
+    tops = (DataDir(root=root).genesis_file, *(root / item.name for item in items))
     paths = (path for top in tops for path in (files_in(top) if top.is_dir() else (top,)))
     return [path.relative_to(root).as_posix() for path in paths if _is_broken_link(path)]
 
@@ -115,13 +142,15 @@ def _is_broken_link(path: Path) -> bool:
     return path.is_symlink() and not path.exists()
 
 
-def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tuple[Copied, ...]:
+def save_files(
+    root: Path, backup: Path, *, reading: Access = nullcontext, with_keys: bool = False
+) -> tuple[Copied, ...]:
     """Copy the files other than the store from a data directory into a backup. The node may be running.
 
     `reading` gives the rights with which the data directory is read.
     """
     copied = []
-    for item in (item for item in ITEMS if (root / item.name).exists()):
+    for item in (item for item in items_of(with_keys=with_keys) if (root / item.name).exists()):
         target = backup / (item.saved_as or item.name)
         try:
             copied.append(_copy(item, root / item.name, target, reading, in_use=True))
@@ -133,10 +162,12 @@ def save_files(root: Path, backup: Path, *, reading: Access = nullcontext) -> tu
     return tuple(copied)
 
 
-def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
+def files_left_out(root: Path, backup: Path, *, with_keys: bool = False) -> tuple[str, ...]:
     """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
     known = _NOT_LISTED | {
-        item.name for item in ITEMS if not item.is_optional or (backup / item.name).exists()
+        item.name
+        for item in items_of(with_keys=with_keys)
+        if not item.is_optional or (backup / item.name).exists()
     }
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
@@ -164,21 +195,31 @@ def image_store_of(layout: DataDir) -> str | None:
 
 
 def restore_files(
-    backup: Path, root: Path, *, reading: Access = nullcontext, skip: Container[Path] = ()
+    backup: Path,
+    root: Path,
+    *,
+    reading: Access = nullcontext,
+    skip: Container[Path] = (),
+    with_keys: bool = False,
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Copy a backup's files into the data directory `root`. Only damaged images are overwritten.
+    """Copy a backup's files into the data directory `root`. Only damaged images and older votes are overwritten.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
     `reading` gives the rights with which the backup is read. The backup's files in `skip` are not copied.
     """
     copied, kept = [], []
-    for item in ITEMS:
+    for item in items_of(with_keys=with_keys):
         source, target = backup / (item.saved_as or item.name), root / item.name
         with reading():
             if not source.exists() or source in skip:
                 continue
         if item.is_merged:
             copied.append(_copy(item, source, target, reading, skip=skip))
+        elif item.is_appended and target.exists():
+            if (added := _copy(item, source, target, reading, skip=skip)).files:
+                copied.append(added)
+            else:
+                kept.append(item.name)
         elif target.exists():
             kept.append(item.name)
         else:  # restore atomically, or a second attempt would keep a partial copy
@@ -248,7 +289,7 @@ def _copy(
         copy = target / file.relative_to(source)
         if file in skip or is_temporary(str(file.relative_to(source))):
             continue
-        if copy.exists() and not _repairs(file, copy, reading):
+        if copy.exists() and not (_extends if item.is_appended else _repairs)(file, copy, reading):
             continue
         if in_use and file.suffix in _DATABASE_PARTS:
             continue
@@ -262,8 +303,8 @@ def _copy(
         except FileNotFoundError:  # a running node removed it meanwhile
             continue
         copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-        mode, modified_s = state.st_mode & 0o777, int(state.st_mtime)
-        write_file(copy, content, mode=mode, durability=Durability.NONE, modified_s=modified_s)
+        mode = PRIVATE_FILE_MODE if item.is_private else state.st_mode & 0o777
+        write_file(copy, content, mode=mode, durability=Durability.NONE, modified_s=int(state.st_mtime))
         size_bytes += len(content)
         files += 1
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
@@ -275,6 +316,14 @@ def _repairs(file: Path, copy: Path, reading: Access) -> bool:
         return False
     with reading():
         return sha256(file.read_bytes()).hex() == file.name
+
+
+def _extends(file: Path, copy: Path, reading: Access) -> bool:
+    """Return whether `file` is the existing `copy` with more at its end."""
+    start = copy.read_bytes()
+    with reading():
+        content = file.read_bytes()
+    return len(content) > len(start) and content.startswith(start)
 
 
 def _copy_database(file: Path, copy: Path, reading: Access) -> int:

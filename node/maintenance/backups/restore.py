@@ -10,9 +10,11 @@ import shutil
 from pathlib import Path
 
 from ....media.files.atomic_write import write_file
+from ...mining.catch_up import OVERRIDE, WAITING
+from ...mining.recent_peers import RecentPeers
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
-from ...settings.run_as_data_dir_owner import access_to
+from ...settings.run_as_data_dir_owner import Access, access_to
 from ...store.catch_up_marker import mark_behind
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
@@ -20,18 +22,27 @@ from ..errors import MaintenanceRefused
 from ..open_store import require_store
 from ..progress import Progress, silent
 from ..replace_data_file import new_file
+from ..stored_chain import stored_chain
 from .backup import Backup, check_copy
-from .contents import BackupDamage, inspect_backup
+from .contents import BackupDamage, has_keys, inspect_backup
+from .named_files import move_settings
 from .non_store_files import restore_files
 
 
 def restore(
-    backup: Path, layout: DataDir, *, replace: bool, allow_damaged: bool = False, progress: Progress = silent
+    backup: Path,
+    layout: DataDir,
+    *,
+    replace: bool,
+    allow_damaged: bool = False,
+    may_continue: bool = False,
+    progress: Progress = silent,
 ) -> Backup:
     """Restore a backup into a data directory. An existing store is overwritten only with `replace`.
 
     With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
-    must still be intact.
+    must still be intact. With `may_continue`, a store that has the backup's last block, as after an earlier restore,
+    is no error without `replace`: the data directory is left as it is. No key is ever overwritten.
 
     Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError,
     BackupDamage or StoreDamage.
@@ -49,23 +60,20 @@ def restore(
         has_genesis = source.genesis_file.exists() and source.genesis_file not in skip
         genesis = source.genesis_file.read_bytes() if has_genesis else None
     layout.create()
-    # Equal files need not be understood, so the backup of a newer release can be restored too.
-    if genesis is not None and layout.genesis_file.exists() and layout.genesis_file.read_bytes() != genesis:
-        with reading():
-            theirs = read_genesis(source.genesis_file).network_id.hex()
-        ours = read_genesis(layout.genesis_file).network_id.hex()
-        if theirs != ours:
-            raise MaintenanceRefused(
-                f"{backup} is a backup of network {theirs}, but this data directory belongs to {ours}"
-            )
+    _check_network(source, layout, genesis, reading)
+    with reading():
+        saved, with_keys = check_copy(source), has_keys(source)
     if (layout.store / DATA_NAME).exists() and not replace:
+        if may_continue and _continues(layout, saved):
+            return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
         raise MaintenanceRefused(f"{layout.store} already contains a store; add --replace to overwrite it")
     with reading():
-        check_copy(source)
         data = (source.store / DATA_NAME).open("rb")
     with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
         # First, so that no node starts on the store without its list of hidden images.
-        files, kept = restore_files(backup, layout.root, reading=reading, skip=skip)
+        files, kept = restore_files(backup, layout.root, reading=reading, skip=skip, with_keys=with_keys)
+        if found.origin is not None and layout.config_file.name not in kept:
+            move_settings(layout, found.origin)
         if genesis is not None and not layout.genesis_file.exists():
             write_file(layout.genesis_file, genesis)
         with (work / DATA_NAME).open("wb") as copy:
@@ -74,4 +82,40 @@ def restore(
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
+    if with_keys:
+        warnings += _other_keys(source, layout, reading)
+    if RecentPeers(layout.root).keys:
+        warnings.append(f"this node had peers, so its {WAITING}; {OVERRIDE}")
     return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))
+
+
+def _check_network(source: DataDir, layout: DataDir, genesis: bytes | None, reading: Access) -> None:
+    """Raise MaintenanceRefused if the data directory belongs to another network than the backup with this `genesis`."""
+    # Equal files need not be understood, so the backup of a newer release can be restored too.
+    if genesis is not None and layout.genesis_file.exists() and layout.genesis_file.read_bytes() != genesis:
+        with reading():
+            theirs = read_genesis(source.genesis_file).network_id.hex()
+        ours = read_genesis(layout.genesis_file).network_id.hex()
+        if theirs != ours:
+            raise MaintenanceRefused(
+                f"{source.root} is a backup of network {theirs}, but this data directory belongs to {ours}"
+            )
+
+
+def _continues(layout: DataDir, saved: Backup) -> bool:
+    """Return whether the data directory's chain contains the last block of a backup."""
+    with stored_chain(layout) as chain:
+        return chain.block_hash(saved.height) == saved.tip
+
+
+def _other_keys(source: DataDir, layout: DataDir, reading: Access) -> list[str]:
+    """Return a warning for each of the backup's keys whose name another key has in the data directory."""
+    with reading():
+        saved = {path.name: path.read_bytes() for path in source.keys.glob("*.pem") if path.is_file()}
+    present = {name: layout.keys / name for name in sorted(saved)}
+    return [
+        f"{path} differs from the backup's key of that name, and was kept; to add the backup's, run: "
+        f"facechain key import NEW_NAME {source.keys / name}"
+        for name, path in present.items()
+        if path.is_file() and path.read_bytes() != saved[name]
+    ]

@@ -1,0 +1,44 @@
+"""Deals with the paths in a node's settings, which a new server may not have."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+from ....media.files.atomic_write import write_file
+from ...keys.keystore import SUFFIX
+from ...settings.config import SETTINGS, SettingsError, load_config
+from ...settings.data_dir import DataDir
+from .non_store_files import items_of
+
+
+def files_named_elsewhere(layout: DataDir) -> list[str]:
+    """Return a warning for each file that config.toml names, and that even a backup with keys lacks."""
+    try:
+        config = load_config(overrides={"data_dir": layout.root})
+    except SettingsError as error:
+        return [f"could not check whether the settings name further files: {error}"]
+    copied = [layout.genesis_file, *(layout.root / item.name for item in items_of(with_keys=True))]
+    warnings = []
+    for name in SETTINGS:
+        value = getattr(config, name)
+        if name.endswith("_key") and isinstance(value, str) and ("/" in value or value.endswith(SUFFIX)):
+            value = Path(value)
+        if name == "data_dir" or not isinstance(value, Path):
+            continue
+        if not any(value.absolute().is_relative_to(place.absolute()) for place in copied):
+            warnings.append(f"the setting {name} names {value}, which was not copied; back it up separately")
+    return warnings
+
+
+def move_settings(layout: DataDir, origin: str) -> None:
+    """Make the paths in config.toml that lead into `origin`, the former data directory, lead into this one."""
+    if not layout.config_file.exists():
+        return
+    old, new = (json.dumps(path, ensure_ascii=False)[1:-1] for path in (origin, str(layout.root.absolute())))
+    text = layout.config_file.read_bytes()
+    start = rb"""(=\s*["'])%s(?=["'/])""" % re.escape(old.encode(errors="surrogateescape"))
+    moved = re.sub(start, lambda found: found[1] + new.encode(errors="surrogateescape"), text)
+    if moved != text:
+        write_file(layout.config_file, moved, mode=layout.config_file.stat().st_mode & 0o777)

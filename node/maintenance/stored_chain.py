@@ -1,0 +1,42 @@
+"""Reads the block hashes and the checkpoint of a stopped node, so that they can be compared with other records."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+
+from ...consensus.state import StateView
+from ..index.chain_index import ChainReader
+from ..settings.data_dir import DataDir
+from ..store.meta_keys import NETWORK_KEY
+from ..store.schema import Table
+from .open_store import ReadOnlyStore, exclusive_access
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredChain:
+    """The active chain of a store."""
+
+    network_id: bytes
+    height: int
+    final_height: int
+    """The height of the newest checkpoint, or 0 if there is none."""
+    block_hash: Callable[[int], bytes | None]
+
+
+@contextmanager
+def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[StoredChain]:
+    """Yield the chain of a data directory. If `is_exclusive`, no node can start meanwhile.
+
+    Raises MaintenanceRefused (no store), StoreLocked or StoreError.
+    """
+    lock = exclusive_access(layout.store) if is_exclusive else nullcontext()
+    with lock, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
+        checkpoint = StateView(reader).checkpoint()
+        yield StoredChain(
+            network_id=reader.get(Table.META, NETWORK_KEY) or b"",
+            height=reader.count(Table.ACTIVE) - 1,
+            final_height=0 if checkpoint is None else checkpoint[0],
+            block_hash=ChainReader(reader).block_hash,
+        )
