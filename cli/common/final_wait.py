@@ -13,6 +13,8 @@ from .options import DEFAULT_WAIT_SECONDS, Command, add_options
 from .output import say
 
 if TYPE_CHECKING:
+    from ...node.client.base.checkpoint_status import Checkpoints, Overdue
+    from ...node.client.base.low_level_client import NodeApi
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submit_image_batch import SubmissionTarget
 
@@ -75,14 +77,21 @@ def await_final(
     """Wait until the batches are final. With `all_blocks`, also wait for the chain's other recent registrations."""
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.finality import wait_until_final
+    from ...node.client.witnessing.overdue import explain_overdue
 
     ids = [part.id for receipt in receipts for part in receipt.parts if part.id is not None]
     if not is_quiet:
         say("waiting for a checkpoint, which takes some minutes")
-    final = ask_node(
-        target.api,
-        target.data_dir,
-        lambda client: wait_until_final(client, ids, timeout_seconds=target.timeout, all_blocks=all_blocks),
-    )
+
+    async def wait(client: NodeApi) -> int:
+        async def warn(checkpoints: Checkpoints, overdue: Overdue) -> None:
+            found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
+            say(f"warning: {found}; {advice}")
+
+        return await wait_until_final(
+            client, ids, timeout_seconds=target.timeout, all_blocks=all_blocks, on_overdue=warn
+        )
+
+    final = ask_node(target.api, target.data_dir, wait)
     if not is_quiet:
         say(f"final: proofs verify on other machines up to block {final}")

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from ...node.client.base.low_level_client import NodeApi
     from ...node.maintenance.doctor_checks import DoctorFinding
     from ...node.settings.config import NodeConfig
+    from ...node.settings.data_dir import DataDir
 
 _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
 """Maps a wildcard listening address to the loopback address at which the node can be reached."""
@@ -68,8 +69,22 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
             return findings
         raise
     if user is None:
-        return [*findings, *examine_start(settings, now_ms=time.time_ns() // 1_000_000)]
+        findings += examine_start(settings, now_ms=time.time_ns() // 1_000_000)
+        return [*findings, *_examine_stored_votes(settings.layout)]
     return [*findings, *_examine_running_node(settings, user)]
+
+
+def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
+    """Compare the recorded votes with the chain of a node that is not running."""
+    from ...node.client.witnessing.lost_votes import stored_refusals
+    from ...node.maintenance.doctor_checks import warning
+    from ...node.maintenance.errors import MaintenanceRefused
+    from ...node.maintenance.stored_chain import stored_chain
+    from ...node.store.errors import StoreError
+
+    with suppress(MaintenanceRefused, StoreError, OSError), stored_chain(layout, is_exclusive=False) as chain:
+        return [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
+    return []
 
 
 def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFinding]:
@@ -89,6 +104,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     from ...node.maintenance.doctor_quorum_checks import examine_decisions
     from ...node.maintenance.doctor_status_checks import examine_status
     from ...node.maintenance.find_and_stop_node import api_address
+    from ...node.mining.single_server import is_single_server
     from .node_status_and_stop import status_problems
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
@@ -110,12 +126,36 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield from examine_status(status)
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
-    yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
+    if checkpoints and "overdue" in checkpoints[0]:
+        yield from ask_node(api, settings.layout, lambda client: _examine_finality(client, settings.layout))
+    else:
+        yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
         yield from examine_decisions(proposals, checkpoints[0])
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
     yield from examine_peer_versions(status, peers["peers"])
-    yield from examine_peers(status["peers"], peers["named"], bans["bans"])
+    is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
+    yield from examine_peers(status["peers"], peers["named"], bans["bans"], is_single_server=is_single)
+
+
+async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
+    """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
+    from ...node.client.witnessing.lost_votes import find_refusals
+    from ...node.client.witnessing.overdue import explain_overdue
+    from ...node.maintenance.doctor_checks import good, warning
+
+    status, checkpoints = await client.status(), await client.checkpoints()
+    if checkpoints.overdue is not None:
+        return [
+            warning("checkpoint", *await explain_overdue(client, layout, checkpoints, checkpoints.overdue))
+        ]
+    final = checkpoints.final_height
+    found = f"block {final}, {checkpoints.height - final} blocks below the tip" if final else "none yet"
+    refusals = [] if status.syncing else await find_refusals(client, layout, status.network_id)
+    return [
+        good("checkpoint", f"{found}; no registration is overdue"),
+        *(warning("votes", *refusal) for refusal in refusals),
+    ]
 
 
 async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:

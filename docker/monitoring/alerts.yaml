@@ -56,7 +56,7 @@ groups:
           summary: "the clock of {{ $labels.instance }}, or that of a producer, seems wrong"
           action: "facechain node status shows which clock is wrong"
       - alert: FacechainNoPeers
-        expr: facechain_peers == 0
+        expr: facechain_peers == 0 unless facechain_single_server == 1
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -77,12 +77,12 @@ groups:
           summary: "{{ $labels.instance }} has had no block for an hour"
           action: "check that the node has peers, then ask the producers whether they are mining"
       - alert: FacechainCheckpointsStopped
-        expr: facechain_height - facechain_checkpoint_height > 128 and facechain_syncing == 0
-        for: 10m
+        expr: facechain_registration_overdue == 1
+        for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "the newest checkpoint of {{ $labels.instance }} is {{ $value }} blocks old, so newer proofs do not verify on other machines"
-          action: "facechain checkpoint show lists the administrators whose witnesses do not vote"
+          summary: "a registration on {{ $labels.instance }} has waited too long for a checkpoint, so its proofs do not verify on other machines"
+          action: "facechain doctor gives the cause"
       - alert: FacechainEquivocation
         expr: increase(facechain_equivocations_total[1h]) > 0
         labels: {severity: warning}

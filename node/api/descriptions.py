@@ -175,6 +175,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
     "get_checkpoints": {
         "administrators_changed": "The heights at which the administrators changed.",
         "chain": "The hashes of the blocks named in `at`.",
+        "overdue": "The oldest registration that has waited too long for a checkpoint: its height, and how many `blocks` follow it.",
         "other_votes": "With `at`: the signed votes that the node has seen for blocks that its chain lacks.",
     },
     "get_block": {"seal": "The producer's signature."},

@@ -274,6 +274,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             blocks=some(record(height=NUMBER, hash=HEX, approvals=some(HEX))),
             chain=some(_BLOCK_NAME),
             other_votes=some(HEX),
+            overdue=maybe(record(height=NUMBER, blocks=NUMBER)),
             links=record(
                 height=NUMBER,
                 count=NUMBER,

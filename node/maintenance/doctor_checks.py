@@ -61,7 +61,7 @@ It adds the store's current size to this, because an upgrade needs room for a se
 FREE_INODES_MIN: Final = 50_000
 """`facechain doctor` warns if fewer files than this can be created: about two days of a producer's images."""
 CHECKPOINT_LAG_BLOCKS: Final = 256
-"""`facechain doctor` warns if the last checkpoint is more than this many blocks old: four times the usual gap."""
+"""Beside a node that reports no overdue registrations, `doctor` warns of a checkpoint that is more blocks old."""
 CONNECT_SECONDS: Final = 3.0
 SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
 """The data directory of the systemd unit in `docker/facechain.service`."""
@@ -175,12 +175,12 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[DoctorFinding]
 
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFinding:
-    """Check that administrators have recently signed a checkpoint, which makes the chain final up to a block.
+    """Check the age of the newest checkpoint, for a node up to release 0.7.0, which does not say what is overdue.
 
     This matters for images registered after the last checkpoint. Their proof files can be verified only by
     someone who also has the chain's block headers.
     """
-    cure = "each administrator should run: facechain checkpoint witness --key NAME"
+    cure = "`facechain checkpoint show` lists the administrators whose witnesses do not vote"
     if checkpoint_height is None:
         return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
     found = f"block {checkpoint_height}, {height - checkpoint_height} blocks below the tip"
@@ -190,12 +190,20 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> DoctorFind
 
 
 def examine_peers(
-    connected: int, named: Sequence[Mapping[str, Any]], bans: Sequence[Mapping[str, Any]]
+    connected: int,
+    named: Sequence[Mapping[str, Any]],
+    bans: Sequence[Mapping[str, Any]],
+    *,
+    is_single_server: bool = False,
 ) -> Iterator[DoctorFinding]:
     """Check that a running node has peers, and if it has none, whether its own bans are the cause.
 
-    `named` and `bans` are the lists of those names from `GET /v1/peers` and `GET /v1/bans`.
+    `named` and `bans` are the lists of those names from `GET /v1/peers` and `GET /v1/bans`. A single server
+    needs no peers.
     """
+    if is_single_server and not connected:
+        yield good("peers", "none, and this node mines the blocks itself")
+        return
     if bans and not connected:
         reasons = join_names(sorted({str(ban["reason"]).partition(":")[0] for ban in bans}))
         found = f"none, and this node has banned {len(bans):,} ({reasons}), so it receives no blocks"

@@ -1,6 +1,6 @@
 """Checks the votes of the network's administrators, for `facechain doctor`.
 
-It warns if one lost key would leave too few administrators to decide anything, or if a vote has been waiting
+It warns if one lost key would leave too few administrators to decide anything, or if a proposal has been waiting
 for too long. It never recommends a proposal that may be a thief's.
 """
 
@@ -13,7 +13,7 @@ from ..settings.network_presets import RECOMMENDED_VERSION
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
-"""`facechain doctor` warns about a vote that still lacks enough administrators' approvals after this many blocks."""
+"""`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""
 
 _IF_LOST: Final = "if a key is lost, a quorum of the others can grant the role to a new key"
 
@@ -36,7 +36,7 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
 def examine_decisions(
     proposals: Mapping[str, Any], checkpoints: Mapping[str, Any]
 ) -> Iterator[DoctorFinding]:
-    """Check the quorum, the open role proposals and the checkpoint votes.
+    """Check the quorum and the open role proposals.
 
     The arguments are a running node's answers to `GET /v1/proposals` and `GET /v1/checkpoints`.
     """
@@ -48,13 +48,13 @@ def examine_decisions(
             "add an administrator with: facechain role propose admin KEY --grant",
         )
 
-    def waiting(name: str, what: str, item: Mapping[str, Any], cure: str, first: str = "") -> DoctorFinding:
+    def waiting(what: str, item: Mapping[str, Any], cure: str, first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])
         found = f"{what}: {len(administrators - missing)} of {quorum} approvals after {blocks} blocks"
         if blocks <= WAITING_BLOCKS:
-            return good(name, found)
+            return good("proposal", found)
         keys = ", ".join(sorted(key[:16] for key in missing))
-        return warning(name, found, f"{first}ask the administrators {keys} to run: {cure}; {_IF_LOST}")
+        return warning("proposal", found, f"{first}ask the administrators {keys} to run: {cure}; {_IF_LOST}")
 
     still_open = _still_open(proposals["proposals"])
     yield from _examine_suspects(still_open)
@@ -71,11 +71,7 @@ def examine_decisions(
             what = "a reinstatement"
         proposer = item.get("proposer", item["approvals"][0])[:16]
         first = f"if the owner of key {proposer} confirms having proposed this, "
-        yield waiting("proposal", what, item, f"facechain role approve {item['id']}", first)
-    final = (checkpoints["checkpoint"] or {"height": -1})["height"]
-    if votes := [item for item in checkpoints["blocks"] if item["height"] > final]:
-        oldest = votes[-1]
-        yield waiting("votes", f"block {oldest['height']}", oldest, "facechain checkpoint witness")
+        yield waiting(what, item, f"facechain role approve {item['id']}", first)
 
 
 def _examine_suspects(proposals: list[Mapping[str, Any]]) -> Iterator[DoctorFinding]:

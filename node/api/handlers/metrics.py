@@ -8,9 +8,10 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import Metric
 
+from ...mining.single_server import is_single_server
 from ...sync.relay_counts import COUNTS
 from ..base.image_file_storage import ImageFileStore
 from ..base.node_interface import NodePort
@@ -66,6 +67,11 @@ class _NodeCollector:
             "checkpoint_height",
             "Height of the newest final block, 0 for none",
             self._node.chain.checkpoint_height,
+        )
+        yield gauge(
+            "single_server",
+            "1 while this node mines all blocks and has no configured peer, so that it needs none",
+            is_single_server(status, has_named_peers=bool(self._node.peer_control.named())),
         )
         mempool = status["mempool"]
         yield gauge("mempool_statements", "Statements in the mempool", mempool["statements"])
@@ -152,6 +158,11 @@ class Metrics:
         self.registry.register(_NodeCollector(node, objects))
         self.marking = MarkingMetrics()
         self.registry.register(self.marking)
+        self.overdue = Gauge(
+            f"{PREFIX}_registration_overdue",
+            "1 while a registration has waited too long for a checkpoint; facechain doctor gives the cause",
+            registry=self.registry,
+        )
         self._requests = Counter(
             f"{PREFIX}_http_requests", "Answered requests", ("route", "status"), registry=self.registry
         )

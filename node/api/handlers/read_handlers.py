@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, TypeVar
 
 from aiohttp import web
@@ -15,10 +16,12 @@ from ....consensus.audit.not_found_reliability import Search
 from ....consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
 from ....media.watermark.registration_code import CODE_BYTES
 from ...index.chain_index import Place
+from ...index.errors import RowDamaged
 from ...index.hamming_scan import HashQuery
 from ...proofs.absence import AbsenceUnprovable
 from ...proofs.errors import EvidenceUnavailable
 from ...settings.genesis_file import params_to_json
+from ...store.errors import StoreError
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, bad_request, not_found, try_again
 from ..base.http_caching import IMMUTABLE, with_etag
@@ -51,6 +54,7 @@ from ..views.checkpoints import checkpoints_view, links_view, other_votes_view
 from ..views.equivocations import equivocations_view
 from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
+from ..views.overdue import overdue_view
 from ..views.proposals import with_pending
 from ..views.provenance import provenance_view
 from ..views.signed_statements import pending_rotation, signed_statements_view, withdrawals_view
@@ -163,12 +167,14 @@ async def get_checkpoints(request: web.Request) -> web.Response:
         raise bad_request("at", expected=f"at most {ENDORSED_BLOCKS_MAX} heights", got=len(names))
     at = [read_uint(name, "at") for name in names if name]
     context = context_of(request)
+    status = live_status(context.node)
 
     def view(snapshot: ChainSnapshot) -> JsonObject:
         others = other_votes_view(snapshot, context.node.chain, context.stale_votes) if at else []
         return {
             **checkpoints_view(snapshot, first, at),
             "other_votes": others,
+            "overdue": overdue_view(snapshot, status, context.oldest_waiting),
             "links": links_view(snapshot, context.proofs.links),
         }
 
@@ -389,6 +395,12 @@ async def get_metrics(request: web.Request) -> web.Response:
     context = context_of(request)
     if context.config.marking is not None:
         context.metrics.marking.status = await context.config.marking.status()
+    status = live_status(context.node)
+    with suppress(StoreError, RowDamaged):  # the other metrics report a failing store
+        overdue = await context.reader.view(
+            lambda snapshot: overdue_view(snapshot, status, context.oldest_waiting)
+        )
+        context.metrics.overdue.set(overdue is not None)
     return web.Response(
         body=context.metrics.render(),
         headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"},

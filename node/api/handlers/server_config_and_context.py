@@ -27,7 +27,7 @@ from ...proofs.role_and_header_proofs import HeaderProver
 from ..auth.admin_access import AdminAccess
 from ..auth.named_tokens import Tokens
 from ..base.c2pa_manifest_index import ManifestIndex
-from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
+from ..base.chain_snapshot import ChainSnapshot, SnapshotReader, TipCache
 from ..base.error_responses import STATEMENT_NOT_FOUND, ApiProblem
 from ..base.events import Subscription
 from ..base.image_file_storage import ImageFileStore
@@ -168,6 +168,8 @@ class ApiContext:
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)
     stale_votes: StaleStatements = field(default_factory=lambda: StaleStatements(Kind.CHECKPOINT))
+    oldest_waiting: TipCache = field(default_factory=TipCache)
+    """Keeps the height of the oldest registration that is not final."""
     streams: set[Subscription] = field(default_factory=set)
     """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 

@@ -46,7 +46,7 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
         "checkpoint": in_force,
         "administrators": [key.hex() for key in administrators],
         "administrators_changed": _changes(snapshot),
-        "registrations": _registrations(snapshot, 0 if in_force is None else in_force["height"]),
+        "registrations": recent_registrations(snapshot, 0 if in_force is None else in_force["height"]),
         "blocks": [
             {
                 "height": int.from_bytes(key[len(ENDORSEMENTS_PREFIX) : _HEIGHT_END], "big"),
@@ -97,7 +97,7 @@ def links_view(snapshot: ChainSnapshot, prover: LinkProver) -> JsonObject:
     }
 
 
-def _registrations(snapshot: ChainSnapshot, final: int) -> list[int]:
+def recent_registrations(snapshot: ChainSnapshot, final: int) -> list[int]:
     """Return the heights of the recent blocks above the checkpoint that register images, ascending."""
     heights = range(max(final, snapshot.height - REGISTRATION_BLOCKS_MAX) + 1, snapshot.height + 1)
     counts = {at: snapshot.counts.get(snapshot.chain, snapshot.chain.block_hash(at) or b"") for at in heights}

@@ -71,6 +71,20 @@ class MissingVotes:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Overdue:
+    """The oldest registration that has waited too long for a checkpoint, by the node's rule."""
+
+    height: int
+    blocks: int
+    """How many blocks follow it."""
+
+    @classmethod
+    def of(cls, value: object) -> Self:
+        fields = Fields.of("overdue", value)
+        return cls(height=fields.number("height"), blocks=fields.number("blocks"))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LinkStatus:
     """How far the checkpoint chain leads an auditor who has only the genesis file."""
 
@@ -126,6 +140,8 @@ class Checkpoints:
     """The heights of the recent blocks above the checkpoint that register images. Nodes up to 0.6.0 report none."""
     other_votes: tuple[str, ...] = ()
     """Signed votes for blocks that the node's chain lacks, in hex and not verified. Nodes up to 0.7.0 report none."""
+    overdue: Overdue | None = None
+    """None if no registration is overdue, or if the node has release 0.7.0 or an earlier one."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -145,6 +161,7 @@ class Checkpoints:
                 () if fields.is_null("registrations") else fields.numbers("registrations")
             ),
             other_votes=() if fields.is_null("other_votes") else tuple(map(str, fields.items("other_votes"))),
+            overdue=None if fields.is_null("overdue") else Overdue.of(fields.content["overdue"]),
         )
 
     @property

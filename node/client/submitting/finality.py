@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from ..base.errors import CheckFailedError
 from .statement_signing import status_if_held
 
 if TYPE_CHECKING:
-    from ..base.checkpoint_status import Checkpoints
+    from ..base.checkpoint_status import Checkpoints, Overdue
     from ..base.low_level_client import NodeApi
 
 POLL_SECONDS: Final = 1.0
@@ -20,11 +20,17 @@ _RESUME: Final = "`facechain submit --resume --wait final`"
 
 
 async def wait_until_final(
-    client: NodeApi, statements: Sequence[bytes], *, timeout_seconds: float, all_blocks: bool = False
+    client: NodeApi,
+    statements: Sequence[bytes],
+    *,
+    timeout_seconds: float,
+    all_blocks: bool = False,
+    on_overdue: Callable[[Checkpoints, Overdue], Awaitable[None]] | None = None,
 ) -> int:
     """Wait until a checkpoint that auditors can follow covers the statements, and return its height.
 
-    With `all_blocks`, it must also cover every registration that is on the chain now.
+    With `all_blocks`, it must also cover every registration that is on the chain now. `on_overdue` is called
+    when the node begins to report a registration as overdue. The wait goes on, because a witness may still start.
 
     Raises:
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
@@ -32,6 +38,7 @@ async def wait_until_final(
     clock = asyncio.get_running_loop().time
     deadline, waiting = clock() + timeout_seconds, list(statements)
     height = _last_registration(await client.checkpoints()) if all_blocks else 0
+    was_overdue = False
     while True:
         # The checkpoint is read first, because a statement at or below it can no longer move.
         checkpoints = await client.checkpoints()
@@ -40,6 +47,9 @@ async def wait_until_final(
             waiting.pop()
         if not waiting and final >= height:
             return final
+        if on_overdue is not None and checkpoints.overdue is not None and not was_overdue:
+            await on_overdue(checkpoints, checkpoints.overdue)
+        was_overdue = checkpoints.overdue is not None
         if clock() + POLL_SECONDS > deadline:
             reach = (
                 f"proofs verify on other machines up to block {final}"

@@ -1,0 +1,80 @@
+"""Finds out why a registration that the node reports as overdue is not final, for `doctor` and `--wait final`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from .lost_votes import find_refusals
+from .vote_file import NAME_BYTES
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from ...settings.data_dir import DataDir
+    from ..base.checkpoint_status import Checkpoints, Overdue
+    from ..base.low_level_client import NodeApi
+
+_CHECK_WITNESS: Final = (
+    "a running witness prints why it waits; where none runs, start `facechain checkpoint witness --key NAME`"
+)
+
+
+async def explain_overdue(
+    client: NodeApi, data_dir: DataDir, checkpoints: Checkpoints, overdue: Overdue
+) -> tuple[str, str]:
+    """Return a clause that says what is overdue and why, and the advice.
+
+    The votes in `data_dir` show whether a witness on this machine refuses.
+    """
+    status = await client.status()
+    refusals = await find_refusals(client, data_dir, status.network_id)
+    cause, advice = (
+        _stopped_chain(status.content)
+        or next(iter(refusals), None)
+        or _waiting_witness(status.content, checkpoints)
+        or _missing_votes(checkpoints, overdue.height)
+    )
+    waited = f"the registration in block {overdue.height} is not final after {overdue.blocks} more blocks"
+    return f"{waited}, because {cause}", advice
+
+
+def _stopped_chain(status: Mapping[str, Any]) -> tuple[str, str] | None:
+    if stopped := status.get("stale_tip") or status.get("mining_waits"):
+        return f"the chain does not grow: {stopped['reason']}", stopped["cure"]
+    return None
+
+
+def _waiting_witness(status: Mapping[str, Any], checkpoints: Checkpoints) -> tuple[str, str] | None:
+    """Return why the witnesses beside this node do not vote, if the node's status shows that."""
+    witness = status.get("witness") or {}
+    if witness.get("state") == "refused":
+        return "the node's witness refuses to vote", witness["text"]
+    if checkpoints.quorum > 1 and not status.get("peers") and not status.get("mined_recent_blocks"):
+        return (
+            "the node has no peers and has not mined the recent blocks, so witnesses beside it do not vote",
+            "add a peer with `facechain peers add HOST:PORT`",
+        )
+    if witness and checkpoints.quorum == 1:
+        return "the node's witness has not voted", f"it reports: {witness['text']}"
+    return None
+
+
+def _missing_votes(checkpoints: Checkpoints, height: int) -> tuple[str, str]:
+    """Say who has not voted for the block at `height` or a later one."""
+    voters = {key for at in checkpoints.blocks if at >= height for key in checkpoints.approvals(at)}
+    if not voters:
+        return "no witness votes", _CHECK_WITNESS
+    if len(voters) >= checkpoints.quorum:
+        return (
+            "the witnesses vote for different blocks",
+            "give all of them the same --every and --depth; `facechain checkpoint show` lists their votes",
+        )
+    missing = _names(checkpoints.administrators - voters)
+    return (
+        f"too few witnesses vote: {len(voters)} of the {checkpoints.quorum} needed, and none for {missing}",
+        f"ask the administrators {missing} to check their witnesses: {_CHECK_WITNESS}",
+    )
+
+
+def _names(keys: Iterable[bytes]) -> str:
+    return ", ".join(sorted(key[:NAME_BYTES].hex() for key in keys))

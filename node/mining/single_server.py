@@ -1,0 +1,12 @@
+"""Recognises a node that is meant to run without peers, so that `doctor` and the alerts do not ask for any."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+
+def is_single_server(status: Mapping[str, Any], *, has_named_peers: bool) -> bool:
+    """Return whether the node with this `status` mines the chain alone, and its operator has added no peer."""
+    mines_alone = status.get("sole_producer") or status.get("mined_recent_blocks")
+    return bool(mines_alone) and not has_named_peers
