@@ -22,6 +22,7 @@ class StoredChain:
     height: int
     final_height: int
     """The height of the newest checkpoint, or 0 if there is none."""
+    administrators: tuple[bytes, ...]
     block_hash: Callable[[int], bytes | None]
 
 
@@ -33,10 +34,12 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
     """
     lock = exclusive_access(layout.store) if is_exclusive else nullcontext()
     with lock, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
-        checkpoint = StateView(reader).checkpoint()
+        state = StateView(reader)
+        checkpoint = state.checkpoint()
         yield StoredChain(
             network_id=reader.get(Table.META, NETWORK_KEY) or b"",
             height=reader.count(Table.ACTIVE) - 1,
             final_height=0 if checkpoint is None else checkpoint[0],
+            administrators=tuple(state.administrators()),
             block_hash=ChainReader(reader).block_hash,
         )

@@ -83,7 +83,7 @@ class CatchUp:
         self._remove_marker()
 
     async def _after_forgetting(self) -> None:
-        self.is_waiting, end = True, time.monotonic() + REDIAL_SECONDS
+        self.is_waiting, start = True, time.monotonic()
         if self._progress().has_peers:
             _log.warning("%s; %s", WAITING, OVERRIDE)
         else:
@@ -92,7 +92,7 @@ class CatchUp:
             found = self._progress()
             if found.has_peers and _is_level(found):
                 return
-            if not found.has_peers and not found.is_behind and time.monotonic() >= end:
+            if not found.has_peers and not found.is_behind and time.monotonic() >= start + REDIAL_SECONDS:
                 return
             await asyncio.sleep(POLL_SECONDS)
 

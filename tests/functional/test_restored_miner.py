@@ -63,6 +63,7 @@ async def test_miner_waits_for_a_peer_also_after_a_restart(tmp_path, nobody: End
 @pytest.mark.parametrize("case", ["alone", "overridden", "new network"])
 async def test_miner_starts_without_a_peer(tmp_path, nobody, monkeypatch, case):
     monkeypatch.setattr(catch_up, "FIRST_START_SECONDS", 0.2)
+    monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0.2)
     if case != "new network":
         await forget(tmp_path, "restored")
     settings = {"peers": [] if case == "alone" else [nobody], "mining_catch_up": case != "overridden"}

@@ -34,7 +34,7 @@ def overdue_view(snapshot: ChainSnapshot, status: JsonObject, cache: TipCache) -
         return None
     blocks, age_ms = snapshot.height - height, status["now_ms"] - snapshot.header_at(height).header.time_ms
     is_old = age_ms >= OVERDUE_INTERVALS * snapshot.genesis.params.spacing_ms or blocks > BURST_BLOCKS_MAX
-    is_refused = (status.get("witness") or {}).get("state") == "refused"
+    is_refused = (status["witness"] or {}).get("state") == "refused"
     needs_all = snapshot.quorum >= len(snapshot.state.administrators())
     if (blocks >= OVERDUE_BLOCKS and is_old) or status["stale_tip"] or (is_refused and needs_all):
         return {"height": height, "blocks": blocks}

@@ -11,8 +11,8 @@ another of its voters, who can have cast it neither before nor after.
 
 That argument needs all of a key's votes, and its file may have been emptied, lost or restored from an older copy.
 So the file is first completed with the key's votes that the node knows: those on its chain, in its stale blocks and
-from its peers. A vote that neither the file nor the node has cannot be respected, which is why a key does not vote
-while a restored node waits for its peers. Only the operator can release a key from its votes (see `lost_votes`),
+from its peers. A vote that neither the file nor the node has cannot be respected, which is why a witness does not vote
+while a restored miner waits for its peers. Only the operator can release a key from its votes (see `lost_votes`),
 and the blocks that those made final are then given up.
 """
 
@@ -80,12 +80,8 @@ class CheckpointSigner:
         Raises:
             Contradiction: the key voted for another block at that height, or for another branch that may
                 still become final.
-            RefusedError: the node refused the statement, or was restored and has not caught up yet.
+            RefusedError: the node refused the statement.
         """
-        if waits := (await client.status()).content.get("mining_waits"):
-            raise RefusedError(
-                "the node may have forgotten blocks and votes, and waits for a peer", advice=waits["cure"]
-            )
         with self._file.held() as votes:
             checkpoint_status = await self._compare(client, votes, height)
             block_hash = _uncontradicted_hash(checkpoint_status, height, votes)

@@ -15,7 +15,7 @@ from ..submitting.outbox import Outbox
 from .vote_file import VoteFile
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Collection, Iterator
 
     from ...settings.data_dir import DataDir
     from ..base.low_level_client import NodeApi
@@ -54,27 +54,44 @@ class Chain(Protocol):
     @property
     def final_height(self) -> int: ...
 
+    @property
+    def administrators(self) -> tuple[bytes, ...]: ...
+
     def block_hash(self, height: int) -> bytes | None: ...
 
 
 def _lost_votes(data_dir: DataDir, chain: Chain) -> Iterator[tuple[VoteFile, list[Vote]]]:
-    """Yield each key's file with its votes above the checkpoint for blocks that the chain lacks, lowest first."""
+    """Yield each key's file with its votes above the checkpoint for blocks that the chain lacks, lowest first.
+
+    A key whose highest vote is for this chain has left the others behind by the usual rules, and is skipped.
+    """
     for file in VoteFile.all_of(data_dir, chain.network_id):
-        above = (vote for vote in file.read() if vote.height > chain.final_height)
-        if lost := [vote for vote in above if chain.block_hash(vote.height) != vote.hash]:
-            yield file, sorted(lost, key=lambda vote: vote.height)
+        above = sorted(
+            (vote for vote in file.read() if vote.height > chain.final_height), key=lambda vote: vote.height
+        )
+        lost = [vote for vote in above if chain.block_hash(vote.height) != vote.hash]
+        if lost and lost[-1] == above[-1]:
+            yield file, lost
+
+
+def _refusal(
+    file: VoteFile, vote: Vote, here: bytes | None, *, tip: int, administrators: Collection[bytes]
+) -> Iterator[tuple[str, str]]:
+    """Yield why the key of `file` does not vote, with the advice, unless it is no longer an administrator's."""
+    if any(key.hex().startswith(file.key_prefix) for key in administrators):
+        text, advice = describe_lost_vote(vote, here, tip=tip, is_alone=len(administrators) == 1)
+        yield f"the witness of key {file.key_prefix} refuses to vote: it {text}", advice
 
 
 def stored_refusals(data_dir: DataDir, chain: Chain) -> list[tuple[str, str]]:
-    """Return, for each key of a data directory that has voted for a block which the chain lacks, that fact and advice."""
-    found = []
+    """Return what `find_refusals` does, for a node that is not running."""
+    found: list[tuple[str, str]] = []
     try:
-        lost = list(_lost_votes(data_dir, chain))
+        for file, (*_, vote) in _lost_votes(data_dir, chain):
+            here = chain.block_hash(vote.height)
+            found += _refusal(file, vote, here, tip=chain.height, administrators=chain.administrators)
     except CheckFailedError as error:
-        return [(error.message, error.advice or "")]
-    for file, (*_, vote) in lost:
-        text = f"key {file.key_prefix} has voted for block {vote.height}, which the stored chain lacks"
-        found.append((f"votes/ is newer than the store: {text}", _RESTORE_ADVICE))
+        found.append((error.message, error.advice or ""))
     return found
 
 
@@ -140,7 +157,7 @@ def _forget_audits(data_dir: DataDir, chain: Chain) -> list[str]:
 
 async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -> list[tuple[str, str]]:
     """Return what keeps each administrator's key of a data directory from voting on the node's chain, with advice."""
-    found = []
+    found: list[tuple[str, str]] = []
     for file in VoteFile.all_of(data_dir, network_id):
         try:
             highest = max(file.read(), key=lambda vote: vote.height, default=None)
@@ -152,14 +169,7 @@ async def find_refusals(client: NodeApi, data_dir: DataDir, network_id: bytes) -
         if highest is None:
             continue
         status = await client.checkpoints(at=(highest.height,))
-        if not any(key.hex().startswith(file.key_prefix) for key in status.administrators):
-            continue
         if status.find_contradiction([highest]) is not None and not status.is_overtaken(highest.height):
-            text, advice = describe_lost_vote(
-                highest,
-                status.chain.get(highest.height),
-                tip=status.height,
-                is_alone=len(status.administrators) == 1,
-            )
-            found.append((f"the witness of key {file.key_prefix} refuses to vote: it {text}", advice))
+            here = status.chain.get(highest.height)
+            found += _refusal(file, highest, here, tip=status.height, administrators=status.administrators)
     return found

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from .lost_votes import find_refusals
 from .vote_file import NAME_BYTES
+from .witness import may_be_cut_off
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
     from ..base.checkpoint_status import Checkpoints, Overdue
     from ..base.low_level_client import NodeApi
+    from ..base.responses import NodeStatus
 
 _CHECK_WITNESS: Final = (
     "a running witness prints why it waits; where none runs, start `facechain checkpoint witness --key NAME`"
@@ -31,10 +33,10 @@ async def explain_overdue(
     cause, advice = (
         _stopped_chain(status.content)
         or next(iter(refusals), None)
-        or _waiting_witness(status.content, checkpoints)
+        or _waiting_witness(status, checkpoints)
         or _missing_votes(checkpoints, overdue.height)
     )
-    waited = f"the registration in block {overdue.height} is not final after {overdue.blocks} more blocks"
+    waited = f"the registration in block {overdue.height} is still not final at height {checkpoints.height}"
     return f"{waited}, because {cause}", advice
 
 
@@ -44,12 +46,12 @@ def _stopped_chain(status: Mapping[str, Any]) -> tuple[str, str] | None:
     return None
 
 
-def _waiting_witness(status: Mapping[str, Any], checkpoints: Checkpoints) -> tuple[str, str] | None:
+def _waiting_witness(status: NodeStatus, checkpoints: Checkpoints) -> tuple[str, str] | None:
     """Return why the witnesses beside this node do not vote, if the node's status shows that."""
-    witness = status.get("witness") or {}
+    witness = status.content.get("witness") or {}
     if witness.get("state") == "refused":
         return "the node's witness refuses to vote", witness["text"]
-    if checkpoints.quorum > 1 and not status.get("peers") and not status.get("mined_recent_blocks"):
+    if checkpoints.quorum > 1 and may_be_cut_off(status):
         return (
             "the node has no peers and has not mined the recent blocks, so witnesses beside it do not vote",
             "add a peer with `facechain peers add HOST:PORT`",

@@ -169,6 +169,9 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
         left_out=files_left_out(layout.root, copy.root, with_keys=with_keys),
         image_store=image_store,
     )
+    for path in copy.store.iterdir() if with_keys else ():
+        with suppress(OSError):  # LMDB's lock file is open to others; `back_up` warns if no mode can be set
+            path.chmod(PRIVATE_FILE_MODE)
     damaged = finish_backup(copy.root, image_store, progress, origin=layout.root, with_keys=with_keys)
     if not damaged:
         return done

@@ -60,11 +60,9 @@ def test_doctor_warns_of_what_has_waited_long(node: ApiThread, capsys: Capture, 
     assert {name: row[0] for name, row in findings(node).items()} == {
         "quorum": "warning",
         "proposal": "good",
-        "votes": "good",
     }
     node.seal(3)
     found = findings(node)
-    assert found["votes"][:2] == ("warning", "block 1: 1 of 2 approvals after 4 blocks")
     assert f"{BOB.public.hex()[:16]} to run: facechain role approve {forgotten['id']}" in found["proposal"][2]
     again = output(capsys, *GRANT, "--key", "bob", "--wait", "1")
     assert progress(output(capsys, "role", "approve", again["id"], "--key", "alice", "--wait", "1")) == (

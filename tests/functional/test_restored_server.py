@@ -1,0 +1,252 @@
+"""The only server of a network is restored from a backup that lacks final blocks, with and without a second node."""
+
+import asyncio
+import json
+import shutil
+import time
+from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.base.hashing import sha256
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.submitting import finality
+from facechain.node.client.submitting.statement_signing import Author
+from facechain.node.client.witnessing.vote_file import VoteFile
+from facechain.node.client.witnessing.witness import Witness
+from facechain.node.keys.keystore import Keystore
+from facechain.node.maintenance.backups import non_store_files
+from facechain.node.mining import catch_up
+from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.node.store.lmdb_store import LmdbStore
+from support.api_thread import ApiThread
+from support.chain import ADMIN, PRODUCER, make_genesis
+from support.commands import failure, output
+from support.live import TOKEN, live_node
+from support.submitting import PAST_MS, images
+
+GENESIS = make_genesis(submitters=(), heartbeat_ms=0, time_ms=PAST_MS, version=3)
+TRUST = ("--trust-network", "genesis.json")
+
+
+class Lab:
+    """A data directory with both keys, and the commands that run on it."""
+
+    def __init__(self, capsys, monkeypatch, genesis=GENESIS):
+        self.capsys, self.monkeypatch, self.genesis, self.starts = capsys, monkeypatch, genesis, 0
+        self.move("lab")
+        for name, key in (("admin", ADMIN), ("publisher", PRODUCER)):
+            Keystore(self.layout.create().keys).add(name, key, None)
+        for path in (self.layout.genesis_file, Path("genesis.json")):
+            write_document(path, GenesisDocument.of(genesis))
+
+    def move(self, name):
+        self.layout = DataDir(root=Path(name).absolute())
+        self.votes = VoteFile.of(self.layout, ADMIN.public, self.genesis.network_id)
+        self.monkeypatch.setenv("FACECHAIN_DATA_DIR", str(self.layout.root))
+
+    def json(self, line, *more):
+        return output(self.capsys, *line.split(), *more)
+
+    def restore(self, *options):
+        return " ".join(self.json("db restore backup", *options)["warnings"])
+
+    @contextmanager
+    def running(self):
+        self.node = ApiThread(self.genesis, objects=self.layout.objects)
+        self.node.node.open_store = partial(LmdbStore.open, self.layout.store)
+        self.node.node.blocks_after_submit = 1
+        self.starts += 1
+        self.node.node.clock.now_ms += self.starts * 3_600_000
+        with self.node:
+            self.monkeypatch.setenv("FACECHAIN_API", self.node.url)
+            self.monkeypatch.setenv("FACECHAIN_API_TOKEN", self.node.token)
+            yield
+
+    @property
+    def vote(self):
+        return "checkpoint", "create", str(self.node.node.chain.tree.tip.height), "--key", "admin"
+
+    def publish(self, name):
+        """Register a folder, make it final, and return its id."""
+        if not Path(name).exists():
+            images(Path(name), 1, start=len(name))
+        receipt = self.json(f"submit --batch {name} --key publisher --wait 1")
+        output(self.capsys, *self.vote)
+        return receipt["batches"]
+
+    def result(self, line, data_dir):
+        run([*line.split(), *TRUST, "--data-dir", data_dir, "--json"])
+        return json.loads(self.capsys.readouterr().out)["result"]
+
+
+@pytest.fixture(autouse=True)
+def _in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in ("FACECHAIN_NODE_LISTEN", "FACECHAIN_NODE_API"):
+        monkeypatch.setenv(name, "127.0.0.1:0")
+    monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
+
+
+@pytest.fixture
+def lab(capsys, monkeypatch):
+    """A lab that has lost its store. Its backup has the batch `a`, but not the final batches `bb` and `ccc`."""
+    lab = Lab(capsys, monkeypatch)
+    with lab.running():
+        lab.publish("a")
+    lab.json("db backup --out backup --with-keys")
+    with lab.running():
+        lab.lost = [lab.publish(name) for name in ("bb", "ccc")]
+        lab.json("submit --batch bb --key publisher")  # now the newest in the outbox
+        lab.json("submit --resume")  # notes that all are final
+        for auditor in ("lab", "auditor"):
+            assert lab.result("audit ccc/00000003.png --proof old.fcproof", auditor) == "verified"
+    shutil.rmtree(lab.layout.store)
+    return lab
+
+
+def resumed(lab):
+    return [receipt["batches"] for receipt in lab.json("submit --resume --wait 1")["receipts"]]
+
+
+def test_restore_older_than_the_votes_says_so_and_a_second_run_abandons_them(lab, capsys):
+    votes = lab.votes.read()
+    assert "votes/ is newer than the backup" in lab.restore()
+    (finding,) = (item for item in lab.json("doctor") if item["name"] == "votes")
+    assert "--abandon-final-blocks" in finding["cure"]
+    with lab.running():
+        lab.node.seal(8)
+        code, text = failure(capsys, *lab.vote)
+    assert (code, "older backup" in text, "--abandon-final-blocks" in text) == (5, True, True)
+    assert lab.votes.read() == votes
+
+    assert "abandoned the lost blocks up to 5" in lab.restore("--abandon-final-blocks")
+    assert (lab.votes.read(), lab.votes.abandoned()) == (votes[:1], votes[1:])
+    assert "none was abandoned" in lab.restore("--abandon-final-blocks")
+    with lab.running():
+        assert lab.node.node.chain.tree.tip.height == 10
+        assert resumed(lab) == lab.lost
+        assert output(capsys, *lab.vote, "--wait", "1")["in_force"]
+
+
+def test_auditors_after_final_blocks_were_abandoned(lab, capsys):
+    lab.restore("--abandon-final-blocks")
+    audit, verify = "audit ccc/00000003.png", "verify ccc/00000003.png old.fcproof"
+    with lab.running():
+        resumed(lab)
+        output(capsys, *lab.vote)
+        assert [lab.result(audit, name) for name in ("lab", "stranger")] == ["verified", "verified"]
+        assert lab.result(audit, "auditor") != "verified"
+        for path in Path("auditor/audits").glob(f"{GENESIS.network_id.hex()}.*"):
+            path.unlink()
+        assert lab.result(f"{audit} --proof new.fcproof", "auditor") == "verified"
+    assert lab.result(verify, "empty") == "verified"
+    assert lab.result(verify, "auditor") != "verified"
+    assert lab.result("verify ccc/00000003.png new.fcproof", "auditor") == "verified"
+
+
+def test_a_lost_batch_that_was_withdrawn_does_not_come_back(lab, capsys):
+    lab.restore("--abandon-final-blocks")
+    with lab.running():
+        resumed(lab)
+        output(capsys, *lab.vote)
+        lab.json("submit --resume")
+        lab.json(f"retract {lab.lost[1][0]} --key publisher --reason mistake --wait 1")
+    lab.restore("--abandon-final-blocks", "--replace")
+    with lab.running():
+        assert "could undo a withdrawal" in failure(capsys, "submit", "--resume")[1]
+
+
+@pytest.mark.parametrize("has_outbox", [False, True])
+def test_new_server_works_and_needs_the_outbox_for_the_old_links(lab, has_outbox):
+    if has_outbox:
+        shutil.copytree("lab/outbox", "new/outbox")
+    shutil.rmtree("lab")
+    lab.move("new")
+    assert "cannot know whether its keys made blocks above 2 final" in lab.restore()
+    with lab.running():
+        assert ([lab.publish("bb"), lab.publish("ccc")] == lab.lost) is has_outbox
+        assert lab.result("audit a/00000001.png", "new") == "verified"
+
+
+def test_restore_completes_an_emptied_votes_file(lab):
+    lab.votes.path.write_bytes(b"")
+    assert "votes/ is as old as the backup" in lab.restore()
+    assert [vote.height for vote in lab.votes.read()] == [1]
+
+
+def test_abandoning_does_not_stand_in_for_replace(lab, capsys):
+    lab.layout.create()
+    with lab.running():
+        lab.node.seal(3)
+    code, text = failure(capsys, "db", "restore", "backup", "--abandon-final-blocks")
+    assert (code, "add --replace" in text, lab.votes.abandoned()) == (5, True, [])
+
+
+@asynccontextmanager
+async def serving(lab):
+    """Run the lab's node, which mines and names no peer, with a witness."""
+    async with live_node(lab.layout.root, lab.genesis, mining=PRODUCER) as server:
+        api = f"http://{server.addresses.api}"
+        lab.monkeypatch.setenv("FACECHAIN_API", api)
+        lab.monkeypatch.setenv("FACECHAIN_API_TOKEN", TOKEN)
+        new_client, server_reports = partial(NodeApi, api, token=TOKEN), []
+        author = Author(key=ADMIN, network_id=None)
+        witness = Witness(new_client(), author, lab.layout, every=1, depth=1, tell=server_reports.append)
+        task = asyncio.create_task(witness.run(new_client))
+        try:
+            yield server, server_reports
+        finally:
+            task.cancel()
+            with suppress(asyncio.CancelledError):
+                await task
+
+
+@pytest.mark.parametrize("case", ["new server", "abandoned", "joined after the backup"])
+async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, monkeypatch, case):
+    monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
+    now_ms = time.time_ns() // 1_000_000
+    genesis = make_genesis(
+        submitters=(), version=3, time_ms=now_ms, spacing_ms=200, heartbeat_ms=150, half_life_ms=10**7
+    )
+    lab, file = Lab(capsys, monkeypatch, genesis), images(Path("faces"), 1) / "00000000.png"
+    digest, has_known = sha256(file.read_bytes()), case != "joined after the backup"
+    async with live_node(Path("second").absolute(), genesis) as second:
+        async with serving(lab) as (server, _):
+            await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
+            await server.until(lambda: RecentPeers(lab.layout.root).keys)
+        if not has_known:
+            (lab.layout.root / "recent-peers.json").unlink()
+        await asyncio.to_thread(lab.json, "db backup --out backup --with-keys")
+        async with serving(lab) as (server, _):
+            await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
+            await asyncio.to_thread(lab.json, "submit --batch faces --key publisher --wait final")
+            final = server.node.chain.checkpoint_height
+            await second.until(lambda: second.node.chain.checkpoint_height >= final)
+            await second.until(lambda: any(Path("second/objects").rglob(digest.hex())))
+        last = second.node.chain.tree.active[final]
+        if case == "abandoned":
+            shutil.rmtree(lab.layout.store)
+        else:
+            lab.move("new")
+        said = await asyncio.to_thread(lab.restore, *["--abandon-final-blocks"] * (case == "abandoned"))
+        assert ("this node had peers" in said) is has_known
+        monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0 if has_known else 600)
+        async with serving(lab) as (server, reports):
+            await server.until(lambda: reports)
+            assert ("was restored" in reports[0].text, server.node.miner.blocks_sealed) == (True, 0)
+            await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
+            await server.until(lambda: server.height >= second.height)
+            if not has_known:
+                assert not server.node.miner.blocks_sealed
+                monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
+            height = server.height
+            await second.until(lambda: second.node.chain.checkpoint_height > height)
+            await server.until(lambda: any(lab.layout.objects.rglob(digest.hex())))
+            assert server.node.chain.tree.active[final].hash == last.hash
+            assert len(second.node.chain.tree.chain_tips()) == 1

@@ -1,0 +1,97 @@
+"""A backup with keys has all that a new server needs, and a restore overwrites no key."""
+
+import pytest
+
+from facechain.node.maintenance.backups import non_store_files
+from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.settings.config import load_config
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.backup_marker import BackupMarker, BackupState, write_marker
+from support.commands import failure, output
+from support.stored_chain import fill_store
+
+SECRETS = (
+    *("keys/admin.pem", "seeds/1f.seed", "names/1f.json", "reviews/a/decisions.json"),
+    *("certificate/key.pem", "node-key.pem", "p2p-tls.pem"),
+)
+
+
+@pytest.fixture(scope="module")
+def data(tmp_path_factory):
+    layout = DataDir(root=tmp_path_factory.mktemp("data")).create()
+    fill_store(layout.store)
+    for name in (*SECRETS, "api-token", "passphrase"):
+        (layout.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (layout.root / name).write_text(name)
+    layout.config_file.write_text(
+        f'data_dir = "{layout.root}"\napi_token_file = "{layout.root}/api-token"\n'
+        f'c2pa_trust = "{layout.root}-trust.pem"\n'
+    )
+    return layout
+
+
+@pytest.fixture(autouse=True)
+def _without_syncing_the_machine(monkeypatch):
+    monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
+
+
+@pytest.fixture
+def backup(data, tmp_path):
+    return back_up(data, tmp_path / "backup", with_keys=True).out
+
+
+def restore(capsys, backup):
+    new = backup.parent / "new"
+    return DataDir(root=new), output(capsys, "db", "restore", str(backup), "--data-dir", str(new))
+
+
+def test_backup_with_keys_is_private_and_names_what_it_lacks(data, tmp_path, capsys):
+    out = tmp_path / "backup"
+    out.mkdir(mode=0o755)
+    done = output(capsys, "db", "backup", "--out", str(out), "--with-keys", "--data-dir", str(data.root))
+    assert [(out / name).read_text() for name in SECRETS] == list(SECRETS)
+    assert [path for path in (out, *out.rglob("*")) if path.stat().st_mode & 0o077] == []
+    secret, elsewhere = done["warnings"]
+    assert ("secret" in secret, "c2pa_trust" in elsewhere, done["left_out"]) == (True, True, ["passphrase"])
+
+
+def test_backup_has_no_keys_unless_asked_and_added_ones_are_not_restored(data, tmp_path, capsys):
+    done = back_up(data, tmp_path / "backup")
+    assert set(done.left_out) == {"passphrase", *(name.partition("/")[0] for name in SECRETS)}
+    (done.out / "node-key.pem").write_text("of a node that was started here")
+    assert not (restore(capsys, done.out)[0].root / "node-key.pem").exists()
+
+
+def test_restore_elsewhere_closes_the_secrets_and_moves_the_settings(data, backup, capsys):
+    for path in backup.rglob("*"):
+        path.chmod(0o755)
+    new, _ = restore(capsys, backup)
+    assert ([(new.root / name).read_text() for name in SECRETS], new.open_secrets()) == (list(SECRETS), [])
+    config = load_config(overrides={"data_dir": new.root})
+    assert (config.token_file, str(config.c2pa_trust)) == (new.api_token_file, f"{data.root}-trust.pem")
+
+
+def test_restore_overwrites_no_key(backup, tmp_path, capsys):
+    new = DataDir(root=tmp_path / "new").create()
+    for name in ("keys/admin.pem", "node-key.pem"):
+        (new.root / name).write_text("another")
+    _, done = restore(capsys, backup)
+    assert {(new.root / name).read_text() for name in ("keys/admin.pem", "node-key.pem")} == {"another"}
+    assert ("node-key.pem" in done["kept"], "admin.pem differs" in done["warnings"][0]) == (True, True)
+
+
+@pytest.mark.parametrize("name", [*SECRETS[:2], "node-key.pem", "store/backup.json"])
+def test_verify_misses_a_secret(backup, capsys, name):
+    (backup / name).unlink()
+    code, text = failure(capsys, "db", "verify", "--data-dir", str(backup))
+    assert (code, f"{name} is missing" in text) == (2, True)
+
+
+def test_an_unfinished_backup_is_replaced_only_with_its_own_keys(data, backup):
+    write_marker(backup / "store", BackupMarker(state=BackupState.UNFINISHED))
+    with pytest.raises(MaintenanceRefused, match="not empty"):
+        back_up(data, backup)
+    write_marker(backup / "store", BackupMarker(state=BackupState.UNFINISHED, with_keys=True))
+    back_up(data, backup)
+    assert not any((backup / name).exists() for name in SECRETS)
