@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -141,7 +141,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
     """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
     from ...node.client.witnessing.lost_votes import find_refusals
-    from ...node.client.witnessing.overdue import explain_overdue
+    from ...node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
     from ...node.maintenance.doctor_checks import good, warning
 
     status, checkpoints = await client.status(), await client.checkpoints()
@@ -149,13 +149,14 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
         return [
             warning("checkpoint", *await explain_overdue(client, layout, checkpoints, checkpoints.overdue))
         ]
+    refusals = [] if status.syncing else await find_refusals(client, layout, status.network_id)
     final = checkpoints.final_height
     found = f"block {final}, {checkpoints.height - final} blocks below the tip" if final else "none yet"
-    refusals = [] if status.syncing else await find_refusals(client, layout, status.network_id)
-    return [
-        good("checkpoint", f"{found}; no registration is overdue"),
-        *(warning("votes", *refusal) for refusal in refusals),
-    ]
+    finding = good("checkpoint", f"{found}; no registration is overdue")
+    has_witness = checkpoints.blocks or refusals or status.content.get("witness")
+    if checkpoints.registrations and not has_witness:
+        finding = replace(finding, cure=FIRST_VOTE_ADVICE)
+    return [finding, *(warning("votes", *refusal) for refusal in refusals)]
 
 
 async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:

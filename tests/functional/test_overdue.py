@@ -39,7 +39,7 @@ def complaint(net):
     finding = doctor(net)["checkpoint"]
     (metric,) = re.findall(r"^facechain_registration_overdue (\d)", net.page("metrics"), re.MULTILINE)
     assert (finding.state, metric) in {("good", "0"), ("warning", "1")}
-    return f"{finding.found}; {finding.cure}" if finding.cure else None
+    return f"{finding.found}; {finding.cure}" if metric == "1" else None
 
 
 def with_status(net, monkeypatch, **fields):

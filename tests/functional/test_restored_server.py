@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.cli.operate.doctor import _examine_stored_votes
 from facechain.consensus.base.hashing import sha256
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.submitting import finality
@@ -24,6 +25,7 @@ from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.sync import image_fetch_schedule
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, make_genesis
 from support.commands import failure, output
@@ -88,8 +90,6 @@ class Lab:
 @pytest.fixture(autouse=True)
 def _in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for name in ("FACECHAIN_NODE_LISTEN", "FACECHAIN_NODE_API"):
-        monkeypatch.setenv(name, "127.0.0.1:0")
     monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
 
 
@@ -117,8 +117,8 @@ def resumed(lab):
 def test_restore_older_than_the_votes_says_so_and_a_second_run_abandons_them(lab, capsys):
     votes = lab.votes.read()
     assert "votes/ is newer than the backup" in lab.restore()
-    (finding,) = (item for item in lab.json("doctor") if item["name"] == "votes")
-    assert "--abandon-final-blocks" in finding["cure"]
+    (finding,) = _examine_stored_votes(lab.layout)
+    assert ("older backup" in finding.found, "--abandon-final-blocks" in finding.cure) == (True, True)
     with lab.running():
         lab.node.seal(8)
         code, text = failure(capsys, *lab.vote)
@@ -159,7 +159,8 @@ def test_a_lost_batch_that_was_withdrawn_does_not_come_back(lab, capsys):
         lab.json(f"retract {lab.lost[1][0]} --key publisher --reason mistake --wait 1")
     lab.restore("--abandon-final-blocks", "--replace")
     with lab.running():
-        assert "could undo a withdrawal" in failure(capsys, "submit", "--resume")[1]
+        assert run(["submit", "--resume"]) == 5
+        assert "could undo a withdrawal" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("has_outbox", [False, True])
@@ -190,14 +191,14 @@ def test_abandoning_does_not_stand_in_for_replace(lab, capsys):
 
 @asynccontextmanager
 async def serving(lab):
-    """Run the lab's node, which mines and names no peer, with a witness."""
-    async with live_node(lab.layout.root, lab.genesis, mining=PRODUCER) as server:
+    """Run the lab's node, which mines and dials nobody, with a witness."""
+    async with live_node(lab.layout.root, lab.genesis, mining=PRODUCER, max_outbound=0) as server:
         api = f"http://{server.addresses.api}"
         lab.monkeypatch.setenv("FACECHAIN_API", api)
         lab.monkeypatch.setenv("FACECHAIN_API_TOKEN", TOKEN)
         new_client, server_reports = partial(NodeApi, api, token=TOKEN), []
         author = Author(key=ADMIN, network_id=None)
-        witness = Witness(new_client(), author, lab.layout, every=1, depth=1, tell=server_reports.append)
+        witness = Witness(new_client(), author, lab.layout, every=4, depth=1, tell=server_reports.append)
         task = asyncio.create_task(witness.run(new_client))
         try:
             yield server, server_reports
@@ -210,6 +211,7 @@ async def serving(lab):
 @pytest.mark.parametrize("case", ["new server", "abandoned", "joined after the backup"])
 async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, monkeypatch, case):
     monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
+    monkeypatch.setattr(image_fetch_schedule, "UPLOAD_SECONDS", 0.1)
     now_ms = time.time_ns() // 1_000_000
     genesis = make_genesis(
         submitters=(), version=3, time_ms=now_ms, spacing_ms=200, heartbeat_ms=150, half_life_ms=10**7
@@ -224,8 +226,8 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
             (lab.layout.root / "recent-peers.json").unlink()
         await asyncio.to_thread(lab.json, "db backup --out backup --with-keys")
         async with serving(lab) as (server, _):
-            await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
             await asyncio.to_thread(lab.json, "submit --batch faces --key publisher --wait final")
+            await second.node.peer_control.add("127.0.0.1", server.addresses.peer.port)
             final = server.node.chain.checkpoint_height
             await second.until(lambda: second.node.chain.checkpoint_height >= final)
             await second.until(lambda: any(Path("second/objects").rglob(digest.hex())))

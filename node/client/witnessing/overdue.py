@@ -16,6 +16,10 @@ if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
     from ..base.responses import NodeStatus
 
+FIRST_VOTE_ADVICE: Final = (
+    "proof files verify on other machines once the administrators have voted; "
+    "where no witness runs yet, start `facechain checkpoint witness --key NAME`"
+)
 _CHECK_WITNESS: Final = (
     "a running witness prints why it waits; where none runs, start `facechain checkpoint witness --key NAME`"
 )
