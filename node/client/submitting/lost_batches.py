@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import os
+from collections import defaultdict, deque
 from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
@@ -25,7 +26,7 @@ from .withdrawal_targets import is_administrator
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
-    from .outbox import Outbox, OutboxBatch
+    from .outbox import Draft, Outbox, OutboxBatch
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
@@ -48,11 +49,19 @@ def forget_finality(outbox: Outbox) -> None:
         os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
 
-def signed_sequence(group: OutboxBatch) -> float:
-    """Return the sequence number of a batch's first part, or infinity if that is not signed.
+def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[OutboxBatch, Draft]]:
+    """Put each author's batches into the order of their sequence numbers, within the places that they have.
 
-    Lost batches keep their ids, and so their links, only if they are sent again in this order.
+    Lost batches keep their ids, and so their links, only if they are sent again in that order.
     """
+    queues: dict[bytes, deque[tuple[OutboxBatch, Draft]]] = defaultdict(deque)
+    for group, draft in sorted(batches, key=lambda item: _signed_sequence(item[0])):
+        queues[draft.author].append((group, draft))
+    return [queues[draft.author].popleft() for _, draft in batches]
+
+
+def _signed_sequence(group: OutboxBatch) -> float:
+    """Return the sequence number of a batch's first part, or infinity if that is not signed."""
     with suppress(CheckFailedError, DecodeError):  # its delivery reports the damage
         if (statement := group.statement("part-0000")) is not None:
             return statement.sequence

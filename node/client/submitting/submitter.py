@@ -22,7 +22,7 @@ from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
-from .lost_batches import is_final, lost_batches, signed_sequence
+from .lost_batches import in_signed_order, is_final, lost_batches
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
 from .withdrawn_models import ModelWithdrawnError
@@ -217,8 +217,7 @@ async def resume_batches(
     finished = [group for group, _ in batches if group.path not in due]
     lost = await lost_batches(client, finished, delivery.get("on_warning", _log.warning))
     due.update(group.path for group in lost)
-    batches = [(group, draft) for group, draft in batches if group.path in due]
-    for group, draft in sorted(batches, key=lambda item: signed_sequence(item[0])):
+    for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due]):
         opener = partial(open_key, draft.key)
         submitter = Submitter(client=client, outbox=outbox, open_key=opener, lineage=lineage, **delivery)
         try:
