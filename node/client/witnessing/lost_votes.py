@@ -121,8 +121,8 @@ def review_restore(data_dir: DataDir, chain: Chain, *, abandon: bool, has_old_vo
         return []
     warning = (
         f"votes/ is as old as the backup, so this server cannot know whether its keys made blocks above {chain.height} "
-        "final. If another node may have such blocks, start this one with --peers HOST:PORT. Otherwise starting it "
-        "abandons them, and other blocks become final in their place. Never start the old server again"
+        "final. If another node may have such blocks, start this one with --peers HOST:PORT. If it mines without "
+        "them, they are abandoned, and other blocks become final in their place. Never start the old server again"
     )
     return [warning]
 

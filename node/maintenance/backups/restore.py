@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 
 from ....media.files.atomic_write import write_file
-from ...mining.catch_up import OVERRIDE, WAITING
+from ...mining.catch_up import OVERRIDE
 from ...mining.recent_peers import RecentPeers
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
@@ -85,7 +85,9 @@ def restore(
     if with_keys:
         warnings += _other_keys(source, layout, reading)
     if RecentPeers(layout.root).keys:
-        warnings.append(f"this node had peers, so its {WAITING}; {OVERRIDE}")
+        warnings.append(
+            f"this node had peers, so it mines only once one of them has connected again; {OVERRIDE}"
+        )
     return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))
 
 
