@@ -143,12 +143,7 @@ class Node:
             )
         self.miner = self._build_miner()
         self._recent_peers = RecentPeers(config.data_dir)
-        self._catch_up = CatchUp(
-            config.layout.store / CATCH_UP_NAME,
-            self._peer_progress,
-            has_blocks=chain.tree.tip.height > 0,
-            holds_miner=self.miner is not None and config.mining_catch_up,
-        )
+        self._catch_up = self._build_catch_up()
         self._registered_height = 0
         """The height of the last block with a registration that was connected since the start."""
         self._is_sole_producer = False
@@ -213,6 +208,14 @@ class Node:
             node = cls(config, keys, store, chain, register=register, marking=marking)
             node._witness = witness  # the constructor of a subclass may not take it
             yield node
+
+    def _build_catch_up(self) -> CatchUp:
+        return CatchUp(
+            self.config.layout.store / CATCH_UP_NAME,
+            self._peer_progress,
+            has_blocks=self.chain.tree.tip.height > 0,
+            holds_miner=self.miner is not None and self.config.mining_catch_up,
+        )
 
     def _build_miner(self) -> MinerController | None:
         if self.workers is None or self._keys.mining is None:
