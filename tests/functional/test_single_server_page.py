@@ -63,6 +63,19 @@ def start_proxy(shell, folder):
     shell.type(f"export {VARIABLES} SSL_CERT_FILE='{folder}/fullchain.pem'")
 
 
+def publish(machines, title):
+    """Publish a portrait until it is final, and return its link."""
+    produce = (
+        f"facechain produce --generator portraits --count 1 --title {title} --wait final --timeout 120\n"
+    )
+    return re.search(r"^link +(\S+)$", machines.on("lab", Step(produce)), re.MULTILINE)[1]
+
+
+def prove_offline(machines, link, folder):
+    verify = f"unshare --net facechain verify {folder} --regenerate --trust-network NETWORK_ID"
+    machines.on("reader", Step(f"facechain fetch '{link}'\n{verify}\n", shown="Proven…"))
+
+
 @pytest.mark.timeout(600)
 def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
     steps = shell_steps_of("single-server")
@@ -72,16 +85,17 @@ def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
         start_proxy(shell, tmp_path)
         machines = Machines(shell, tmp_path)
         for step in steps:
-            machines.follow(step)
+            if "db restore ~/backup --replace" in step.commands:
+                lost = publish(machines, "lost")
+                machines.follow(replace(step, shown="warning: …votes/ is newer…"))
+            else:
+                machines.follow(step)
 
+        prove_offline(machines, lost, "lost")
         assert "Example Lab" in machines.on("reader", verify), "the first proof is still valid, also offline"
         assert not (tmp_path / "lab/.local/share/facechain/keys/admin.pem").exists()
-        later = "facechain submit --batch later --title Later --wait final --timeout 120\n"
-        machines.on("lab", Step(f"facechain generate --generator portraits --count 1 --out later\n{later}"))
         machines.on("lab", Step("facechain role list | grep -c ^admin\n", shown="3"))
-        link = re.findall(r"^link +(\S+)$", shell.printed, re.MULTILINE)[-1]
-        proof = f"facechain fetch '{link}'\nunshare --net facechain verify later --trust-network NETWORK_ID\n"
-        machines.on("reader", Step(proof, shown="VERIFIED…"))
+        prove_offline(machines, publish(machines, "later"), "later")
         again = (
             "facechain fetch 'LINK' --out again --api $FACECHAIN_API\nfacechain verify again --regenerate\n"
         )
