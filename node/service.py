@@ -143,6 +143,7 @@ class Node:
             )
         self.miner = self._build_miner()
         self._recent_peers = RecentPeers(config.data_dir)
+        self._start_height = chain.tree.tip.height
         self._catch_up = self._build_catch_up()
         self._registered_height = 0
         """The height of the last block with a registration that was connected since the start."""
@@ -339,6 +340,8 @@ class Node:
             has_peers=has_named or bool(recent),
             is_answered=bool(heights),
             is_behind=max(heights, default=0) > self.chain.tree.tip.height or sync.is_behind(),
+            absent=len(recent.difference(self._peer_keys())),
+            is_sufficient=has_named or self.chain.tree.tip.height > self._start_height,
         )
 
     def _on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
@@ -505,6 +508,7 @@ class Node:
             peer_address=self.config.advertise or self._listening,
             sole_producer=self._is_sole_producer,
             mined_recent_blocks=self._has_mined_recent_blocks,
+            recent_peers=len(self._recent_peers.keys),
             witness=None if self._witness is None else self._witness.status,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
             mining_failure=None if self.workers is None else self.workers.backend_failure,

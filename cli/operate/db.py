@@ -226,7 +226,7 @@ def restore(
     If the backup is unfinished, or one of its files is missing or changed, the command changes nothing and
     exits with 2.
 
-    After a restore, a miner that had peers waits until it has caught up with one of them.
+    After a restore, a miner that had peers waits until it has caught up with them.
     """
     import dataclasses
 
@@ -240,7 +240,7 @@ def restore(
             data_dir,
             replace=replace,
             allow_damaged=allow_damaged,
-            may_continue=abandon_final_blocks,
+            abandons=abandon_final_blocks,
             progress=progress,
         )
     with stored_chain(data_dir) as chain:

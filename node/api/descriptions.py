@@ -162,6 +162,7 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "pruned_below": "This node has deleted the records below that height.",
         "sole_producer": "This node mines with the only producer key of the network.",
         "mined_recent_blocks": "This node mines, and no other producer has signed one of the last 60 blocks.",
+        "recent_peers": "How many nodes were connected in the last 14 days while this one mined.",
         "witness": "The last report of the witness that the setting `witness_key` runs in this node, or null. "
         "Its `state` is `vouched`, `waiting` or `refused`.",
         "block_version": "The protocol version of the next block.",

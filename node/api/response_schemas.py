@@ -164,7 +164,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
             "stale_tip", "missing_files", "mining_waits",
-            "sole_producer", "public_url", "mined_recent_blocks", "witness",
+            "sole_producer", "public_url", "mined_recent_blocks", "recent_peers", "witness",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
@@ -183,6 +183,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             mining=FLAG,
             sole_producer=FLAG,
             mined_recent_blocks=FLAG,
+            recent_peers=NUMBER,
             witness=maybe(record(state=TEXT, text=TEXT)),
             hash_rate=REAL,
             mining_waits=maybe(record(reason=TEXT, cure=TEXT)),

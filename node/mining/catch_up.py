@@ -4,8 +4,10 @@ Such a node has forgotten the newest blocks that its key signed. If it mined at 
 again, and every node would report the key as possibly stolen. A marker file beside the store records the
 need to catch up, so that it survives a restart.
 
-The miner waits for a configured peer, or without one for a node that was connected before (`recent_peers`). If it
-knows of neither, it waits a few seconds, in case a node dials it that joined after the backup was made.
+The miner waits for one configured peer. Without any, it waits for the nodes that were connected before
+(`recent_peers`): for all of them, or for one that has newer blocks. Any one would not do, because it may be a
+stranger's that is no further than the backup. If the miner knows of no peer, it waits a few seconds, in case a node
+dials it that joined after the backup was made.
 """
 
 from __future__ import annotations
@@ -24,14 +26,12 @@ POLL_SECONDS: Final = 0.1
 FIRST_START_SECONDS: Final = 2.0
 """How long a miner without blocks waits for its peers, in case the network is not new but the data directory is."""
 REDIAL_SECONDS: Final = 10.0
-"""How long a restored miner that knows of no peer waits for one. A node dials its configured peers every 5 s."""
+"""How long a restored miner waits for the peers that it can do without. A node dials its configured peers every 5 s."""
 DAY_SECONDS: Final = 86_400
 
-WAITING: Final = (
-    "mining waits until the node has caught up with one of its peers, so that it signs no height twice"
-)
+WAITING: Final = "mining waits until the node has caught up with its peers, so that it signs no height twice"
 OVERRIDE: Final = (
-    "start one of those peers, or add one with 'facechain peers add HOST:PORT'; "
+    "start those peers, or add one with 'facechain peers add HOST:PORT'; "
     "if no other node has newer blocks, restart this one with "
     "FACECHAIN_NODE_MINING_CATCH_UP=false"
 )
@@ -49,6 +49,10 @@ class PeerProgress:
     """Whether one of them is connected and has reported its height."""
     is_behind: bool
     """Whether one of those has reported more blocks, or the node is downloading a better chain."""
+    absent: int = 0
+    """How many of the recent peers have not reported their height."""
+    is_sufficient: bool = True
+    """Whether an answer is enough without the absent peers: it is a configured peer's, or it has brought blocks."""
 
 
 class CatchUp:
@@ -90,9 +94,12 @@ class CatchUp:
             _log.info("mining waits %g s, in case a node with newer blocks connects", REDIAL_SECONDS)
         while True:
             found = self._progress()
-            if found.has_peers and _is_level(found):
+            could_redial = time.monotonic() >= start + REDIAL_SECONDS
+            if found.has_peers and _is_level(found) and not found.absent:
                 return
-            if not found.has_peers and not found.is_behind and time.monotonic() >= start + REDIAL_SECONDS:
+            if found.has_peers and _is_level(found) and found.is_sufficient and could_redial:
+                return
+            if not found.has_peers and not found.is_behind and could_redial:
                 return
             await asyncio.sleep(POLL_SECONDS)
 

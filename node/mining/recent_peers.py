@@ -41,6 +41,11 @@ class RecentPeers:
     def keys(self) -> frozenset[bytes]:
         return frozenset(self._days)
 
+    def forget(self) -> None:
+        """Delete the file, so that the miner waits for none of these nodes."""
+        self._days = {}
+        self._path.unlink(missing_ok=True)
+
     def note(self, connected: Iterable[bytes], *, day: int) -> None:
         """Record the peers that are connected on a day, counted from 1970. The file is written only if it changes."""
         days = self._days | dict.fromkeys(connected, day)

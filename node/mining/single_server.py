@@ -7,6 +7,6 @@ from typing import Any
 
 
 def is_single_server(status: Mapping[str, Any], *, has_named_peers: bool) -> bool:
-    """Return whether the node with this `status` mines the chain alone, and its operator has added no peer."""
+    """Return whether the node with this `status` mines the chain alone, and has neither a configured nor a recent peer."""
     mines_alone = status.get("sole_producer") or status.get("mined_recent_blocks")
-    return bool(mines_alone) and not has_named_peers
+    return bool(mines_alone) and not has_named_peers and not status.get("recent_peers")

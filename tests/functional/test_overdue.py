@@ -118,6 +118,15 @@ def test_a_single_server_needs_no_peers(net, monkeypatch):
     assert (doctor(net)["peers"].state, "single_server 1" in net.page("metrics")) == ("good", True)
 
 
+def test_a_server_whose_peers_are_gone_is_told_so(net, monkeypatch):
+    net.register(LAB, 1)
+    net.node.seal(OVERDUE_BLOCKS)
+    net.node.node.connected = []
+    with_status(net, monkeypatch, mining=True, mined_recent_blocks=True, recent_peers=2)
+    assert (doctor(net)["peers"].state, "single_server 0" in net.page("metrics")) == ("warning", True)
+    assert "the node has lost its peers" in complaint(net)
+
+
 def test_wait_final_says_once_that_nobody_votes_and_goes_on(net, tmp_path, monkeypatch):
     monkeypatch.setattr(finality, "POLL_SECONDS", 0.05)
     images(tmp_path / "faces", 1)

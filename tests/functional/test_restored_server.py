@@ -5,6 +5,7 @@ import json
 import shutil
 import time
 from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -175,6 +176,31 @@ def test_new_server_works_and_needs_the_outbox_for_the_old_links(lab, has_outbox
         assert lab.result("audit a/00000001.png", "new") == "verified"
 
 
+def test_abandoning_on_a_new_server_says_that_later_votes_are_unknown(lab):
+    lab.move("new")
+    assert "cannot know whether its keys made blocks above 2 final" in lab.restore("--abandon-final-blocks")
+
+
+def test_restore_names_a_key_that_it_brings_back(lab):
+    (lab.layout.keys / "admin.pem").unlink()
+    said = lab.restore()
+    assert ("admin.pem is back" in said, "publisher.pem" in said) == (True, False)
+
+
+async def test_a_former_peer_without_newer_blocks_does_not_end_the_wait(monkeypatch):
+    monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0)
+    monkeypatch.setattr(catch_up, "POLL_SECONDS", 0)
+    one_of_two = catch_up.PeerProgress(
+        has_peers=True, is_answered=True, is_behind=False, absent=1, is_sufficient=False
+    )
+    for last in (replace(one_of_two, absent=0), replace(one_of_two, is_sufficient=True)):
+        Path("marker").touch()
+        answers = [*[one_of_two] * 5, last]
+        waiting = catch_up.CatchUp(Path("marker"), partial(answers.pop, 0), has_blocks=True)
+        await waiting.before_mining(is_enabled=True)
+        assert not answers
+
+
 def test_restore_completes_an_emptied_votes_file(lab):
     lab.votes.path.write_bytes(b"")
     assert "votes/ is as old as the backup" in lab.restore()
@@ -237,6 +263,7 @@ async def test_a_second_node_that_dials_the_first_gives_everything_back(capsys, 
         else:
             lab.move("new")
         said = await asyncio.to_thread(lab.restore, *["--abandon-final-blocks"] * (case == "abandoned"))
+        has_known = case == "new server"
         assert ("this node had peers" in said) is has_known
         monkeypatch.setattr(catch_up, "REDIAL_SECONDS", 0 if has_known else 600)
         async with serving(lab) as (server, reports):

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+from contextlib import AsyncExitStack, aclosing
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,10 @@ from facechain.cli.common import key_files_and_passphrases
 from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import Role
+from facechain.node.api.base import events
+from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.links import is_local_link
+from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.config import load_config
 from facechain.node.settings.data_dir import DataDir
@@ -176,6 +180,20 @@ def test_the_node_goes_on_while_its_witness_cannot_record_votes(lab, capsys, mon
         )
         (lab / "votes").unlink()
         wait_until(lambda: node.status().content["checkpoint"], seconds=SECONDS, what="a checkpoint")
+
+
+async def test_visitors_cannot_take_the_event_stream_of_a_witness(keeper, monkeypatch):
+    monkeypatch.setattr(events, "LISTENERS_MAX", 1)
+    async with AsyncExitStack() as stack:
+
+        async def first_event(token):
+            client = await stack.enter_async_context(NodeApi(keeper.url, token=token))
+            return await anext(await stack.enter_async_context(aclosing(client.events())))
+
+        await first_event(None)
+        with pytest.raises(ClientError, match="too many open event streams"):
+            await first_event(None)
+        assert (await first_event(keeper.token))[0] == "tip"
 
 
 def test_a_detect_only_node_refuses_a_witness(lab, capsys):

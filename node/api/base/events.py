@@ -127,9 +127,12 @@ class EventHub:
         self._listeners = {item for item in self._listeners if item.offer(event)}
 
     @contextmanager
-    def subscribe(self) -> Iterator[Subscription]:
-        """Subscribe to future events. Raises `TooManyListeners` if the limit on subscribers is reached."""
-        if len(self._listeners) >= LISTENERS_MAX:
+    def subscribe(self, *, is_operator: bool = False) -> Iterator[Subscription]:
+        """Subscribe to future events. Raises `TooManyListeners` if the limit on subscribers is reached.
+
+        The operator's own clients have as many places again, so that visitors cannot keep a witness out.
+        """
+        if len(self._listeners) >= (2 * LISTENERS_MAX if is_operator else LISTENERS_MAX):
             raise TooManyListeners
         subscription = Subscription()
         if self._closed:

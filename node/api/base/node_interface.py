@@ -107,6 +107,8 @@ class RuntimeStatus:
     """Whether this node is mining and no key other than its own is allowed to produce the next block."""
     mined_recent_blocks: bool = False
     """Whether this node is mining, and no other key that may still mine has signed one of the recent blocks."""
+    recent_peers: int = 0
+    """How many nodes were connected in the last days while this one mined."""
     witness: dict[str, str] | None = None
     """The last report of the witness in this node's process, or None if the node has none."""
     may_mine: bool = True

@@ -15,6 +15,7 @@ from aiohttp import web
 
 from ...chain.reorg_watch import ReorgAlarm
 from ...sync.equivocation import Equivocation
+from ..auth.token_file import carries_token
 from ..base.error_responses import try_again
 from ..base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
 from ..base.limits import EVENT_KEEPALIVE_SECONDS
@@ -63,8 +64,9 @@ async def get_events(request: web.Request) -> web.StreamResponse:
     context = context_of(request)
     text = request.query.get("statement")
     wanted = None if text is None else read_hash(text, "statement")
+    is_operator = carries_token(request.headers.get("Authorization", ""), context.config.token)
     try:
-        with context.node.events.subscribe() as subscription:
+        with context.node.events.subscribe(is_operator=is_operator) as subscription:
             return await _stream(request, context, subscription, wanted)
     except TooManyListeners:
         raise try_again(

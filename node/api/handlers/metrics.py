@@ -70,7 +70,7 @@ class _NodeCollector:
         )
         yield gauge(
             "single_server",
-            "1 while this node mines all blocks and has no configured peer, so that it needs none",
+            "1 while this node mines all blocks and has no configured or recent peer, so that it needs none",
             is_single_server(status, has_named_peers=bool(self._node.peer_control.named())),
         )
         mempool = status["mempool"]

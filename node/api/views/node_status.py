@@ -61,6 +61,7 @@ def live_status(node: NodePort) -> JsonObject:
         "mining": status.mining,
         "sole_producer": status.sole_producer,
         "mined_recent_blocks": status.mined_recent_blocks,
+        "recent_peers": status.recent_peers,
         "witness": status.witness,
         "hash_rate": status.hash_rate,
         "mining_waits": {"reason": WAITING, "cure": OVERRIDE} if status.mining_waits else None,

@@ -109,7 +109,7 @@ def review_restore(data_dir: DataDir, chain: Chain, *, abandon: bool, has_old_vo
             raise
         return [error.diagnostics()]
     if abandon:
-        return _abandon(data_dir, chain, lost)
+        return [*_abandon(data_dir, chain, lost), *_unknown_votes(chain, has_old_votes=has_old_votes)]
     if lost:
         return [
             f"votes/ is newer than the backup: key {file.key_prefix} has voted for block {votes[-1].height}, which the "
@@ -117,6 +117,10 @@ def review_restore(data_dir: DataDir, chain: Chain, *, abandon: bool, has_old_vo
             "one with --peers HOST:PORT. If none has, run this command again with --abandon-final-blocks"
             for file, votes in lost
         ]
+    return _unknown_votes(chain, has_old_votes=has_old_votes)
+
+
+def _unknown_votes(chain: Chain, *, has_old_votes: bool) -> list[str]:
     if not has_old_votes:
         return []
     warning = (

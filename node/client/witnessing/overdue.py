@@ -60,6 +60,11 @@ def _waiting_witness(status: NodeStatus, checkpoints: Checkpoints) -> tuple[str,
             "the node has no peers and has not mined the recent blocks, so witnesses beside it do not vote",
             "add a peer with `facechain peers add HOST:PORT`",
         )
+    if checkpoints.quorum > 1 and status.content.get("recent_peers") and not status.content.get("peers"):
+        return (
+            "the node has lost its peers, so no vote from another machine reaches it",
+            "check that the other nodes run and can reach this one; `facechain peers add HOST:PORT` dials them",
+        )
     if witness and checkpoints.quorum == 1:
         return "the node's witness has not voted", f"it reports: {witness['text']}"
     return None

@@ -110,7 +110,7 @@ def finish_backup(
     with staged(root / CONTENTS_NAME) as temporary:
         temporary.touch(mode=0o600)
         with temporary.open("w", encoding="ascii", newline="\n") as lines:
-            place = None if origin is None else str(origin.absolute())
+            place = None if origin is None else str(origin.resolve())
             print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dir": place}), file=lines)
             for name in with_progress(names, progress, "list", len(names)):
                 digest = _sha256(root / name)

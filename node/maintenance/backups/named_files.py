@@ -36,7 +36,7 @@ def move_settings(layout: DataDir, origin: str) -> None:
     """Make the paths in config.toml that lead into `origin`, the former data directory, lead into this one."""
     if not layout.config_file.exists():
         return
-    old, new = (json.dumps(path, ensure_ascii=False)[1:-1] for path in (origin, str(layout.root.absolute())))
+    old, new = (json.dumps(path, ensure_ascii=False)[1:-1] for path in (origin, str(layout.root.resolve())))
     text = layout.config_file.read_bytes()
     start = rb"""(=\s*["'])%s(?=["'/])""" % re.escape(old.encode(errors="surrogateescape"))
     moved = re.sub(start, lambda found: found[1] + new.encode(errors="surrogateescape"), text)

@@ -35,14 +35,16 @@ def restore(
     *,
     replace: bool,
     allow_damaged: bool = False,
-    may_continue: bool = False,
+    abandons: bool = False,
     progress: Progress = silent,
 ) -> Backup:
     """Restore a backup into a data directory. An existing store is overwritten only with `replace`.
 
     With `allow_damaged`, an unfinished or damaged backup is restored too, without its damaged files. Its store
-    must still be intact. With `may_continue`, a store that has the backup's last block, as after an earlier restore,
-    is no error without `replace`: the data directory is left as it is. No key is ever overwritten.
+    must still be intact. No key is ever overwritten.
+
+    `abandons` is the operator's word that no other node has newer blocks, so the miner will not wait for its former
+    peers. A store that has the backup's last block, as after an earlier restore, is then kept without `replace`.
 
     Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError,
     BackupDamage or StoreDamage.
@@ -64,9 +66,11 @@ def restore(
     with reading():
         saved, with_keys = check_copy(source), has_keys(source)
     if (layout.store / DATA_NAME).exists() and not replace:
-        if may_continue and _continues(layout, saved):
+        if abandons and _continues(layout, saved):
+            RecentPeers(layout.root).forget()
             return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
         raise MaintenanceRefused(f"{layout.store} already contains a store; add --replace to overwrite it")
+    own_keys = {path.name for path in layout.keys.glob("*.pem")}
     with reading():
         data = (source.store / DATA_NAME).open("rb")
     with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
@@ -83,11 +87,11 @@ def restore(
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
     if with_keys:
-        warnings += _other_keys(source, layout, reading)
+        warnings += _other_keys(source, layout, reading) + _added_keys(layout, own_keys)
+    if abandons:
+        RecentPeers(layout.root).forget()
     if RecentPeers(layout.root).keys:
-        warnings.append(
-            f"this node had peers, so it mines only once one of them has connected again; {OVERRIDE}"
-        )
+        warnings.append(f"this node had peers, so it mines only once they have connected again; {OVERRIDE}")
     return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))
 
 
@@ -108,6 +112,14 @@ def _continues(layout: DataDir, saved: Backup) -> bool:
     """Return whether the data directory's chain contains the last block of a backup."""
     with stored_chain(layout) as chain:
         return chain.block_hash(saved.height) == saved.tip
+
+
+def _added_keys(layout: DataDir, before: set[str]) -> list[str]:
+    """Return a warning for each restored key if the data directory had keys `before`, since it may have left on purpose."""
+    added = (path for path in sorted(layout.keys.glob("*.pem")) if before and path.name not in before)
+    return [
+        f"{path} is back from the backup; if that key has moved elsewhere, delete this file" for path in added
+    ]
 
 
 def _other_keys(source: DataDir, layout: DataDir, reading: Access) -> list[str]:
