@@ -21,6 +21,7 @@ from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.node_interface import NodePort
 from .api.handlers.metrics import Metrics
 from .api.handlers.server_config_and_context import CONTEXT, ApiConfig, ApiContext, context_of
+from .api.indexing import keep_indexing
 from .api.middleware import answer
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
@@ -164,6 +165,8 @@ class ApiServer:
         config = self._config
         hidden = None if config.images is None else config.images.hidden.statements
         reader, links = SnapshotReader(self._node.chain, hidden), LinkProver(config.links)
+        reader.catalogue.keep_in(config.catalogue)
+        reader.catalogue.is_built_in_background = True
         objects = await asyncio.to_thread(self._open_images, reader)
         self._context = ApiContext(
             node=self._node,
@@ -195,8 +198,9 @@ class ApiServer:
             partial(_admit, server, self._context), sock=listening, backlog=BACKLOG
         )
         self._port = int(listening.getsockname()[1])
+        self._upkeep = [asyncio.create_task(keep_indexing(self._context), name="index-blocks")]
         if objects is not None:
-            self._upkeep = [
+            self._upkeep += [
                 asyncio.create_task(sweep_uploads(self._context, objects), name="sweep-uploads"),
                 asyncio.create_task(maintain_bucket(objects.files), name="maintain-bucket"),
             ]
@@ -246,5 +250,7 @@ class ApiServer:
         with contextlib.suppress(asyncio.CancelledError):
             await self._runner.cleanup()
         await asyncio.to_thread(self._context.reader.close)
+        self._context.reader.catalogue.is_built_in_background = False
+        await asyncio.to_thread(self._context.reader.catalogue.keep_in, None)
         if self._context.objects is not None:
             await asyncio.to_thread(self._context.objects.files.close)

@@ -313,6 +313,7 @@ class Node:
                 images=self.peering.images,
                 on_demand=None if self.hub.images.fetcher is None else self.hub.images.fetcher.on_demand,
                 links=self.config.data_dir / "links",
+                catalogue=self.config.layout.catalogue,
                 connections_max=api_connections_max(),
             ),
         )

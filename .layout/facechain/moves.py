@@ -1418,7 +1418,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.image_store.hashed_files": {"NEW_FILE": "media.files.temporary:NEW_FILE"},
     "node.image_store.operator_hidden": {"HiddenPictures": "HiddenImages"},
     "node.index.catalogue": {
-        "BLOCKS_READ_MAX": "node.index.batch_groups:BLOCKS_READ_MAX",
+        "BLOCKS_READ_MAX": "node.index.block_index:BLOCKS_READ_MAX",
         "Entry": "CatalogueEntry",
     },
     "node.image_store.s3_bucket": {"Bucket": "S3Bucket"},

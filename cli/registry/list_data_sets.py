@@ -51,6 +51,8 @@ def list_command(
     emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets, with_links=with_links))
     if as_json:
         return
+    if page.truncated:
+        say("The node is still indexing its chain, so this list may lack data sets. Try again in a minute.")
     if not page.data_sets:
         older, matching = " older" * bool(page.total), " with these words" * bool(words)
         say(f"The node lists no{older} published data set{matching}.")

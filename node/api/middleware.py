@@ -26,6 +26,7 @@ from .auth.token_file import carries_token
 from .base.error_responses import ApiProblem, problem_of, try_again
 from .base.http_caching import not_modified_or
 from .base.image_file_storage import storage_unavailable
+from .base.lanes import Lane, in_lane
 from .base.parameters import check_query_names
 from .base.route_types import Access
 from .handlers.cors import set_sharing_headers
@@ -60,6 +61,7 @@ Release 0.2.0 ignored unknown parameters on these routes, and its clients must k
 WARNING_HEADER: Final = "Facechain-Warning"
 IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})
+STATUS_PATHS: Final = frozenset({"/healthz", "/v1/status"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
     {
@@ -156,20 +158,36 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
 
 
 async def _run(request: web.Request, handler: Handler, context: ApiContext) -> web.StreamResponse:
-    """Run a handler, or raise 503 if too many are running. Event streams have their own limit."""
+    """Run a handler, or raise 503 if too many are running in its lane. Event streams have their own limit."""
     if request.path == EVENTS_PATH:
         return await handler(request)
-    if context.load.requests >= context.config.requests_max:
+    lane = _lane_of(request, context)
+    if context.load.by_lane[lane] >= context.config.requests_max:
         raise try_again(
             "busy",
             f"this node is busy: it handles at most {context.config.requests_max} requests at a time; try "
             "again",
         )
     context.load.requests += 1
+    context.load.by_lane[lane] += 1
     try:
-        return await handler(request)
+        with in_lane(lane):
+            return await handler(request)
     finally:
         context.load.requests -= 1
+        context.load.by_lane[lane] -= 1
+
+
+def _lane_of(request: web.Request, context: ApiContext) -> Lane:
+    """Choose the lane of a request whose access was checked. A page is a visitor's, whatever token it comes with."""
+    if request.path in STATUS_PATHS:
+        return Lane.STATUS
+    given, config = request.headers.get("Authorization", ""), context.config
+    if not given or not request.path.startswith("/v1/"):
+        return Lane.VISITORS
+    if carries_token(given, config.token) or config.tokens.open(given, Scope.SUBMIT):
+        return Lane.AUTHORS
+    return Lane.VISITORS
 
 
 def _allowed(request: web.Request, error: web.HTTPException) -> web.Response | None:

@@ -123,7 +123,8 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "Claim": record(
             "batch", "record_index", "record_count", "pixel_hash", "file_hash", "generator_index", "cluster", "width",
             "height_pixels", "author", "claimed_time_ms", "public", "model", "clustering", "filter", "disputed",
-            "retracted", "retraction_reasons", "attestations", "attested_by_own_author", "reasons",
+            "retracted", "retraction_reasons", "attestations", "attestations_truncated", "attested_by_own_author",
+            "reasons",
             place=record(height=NUMBER, index=NUMBER, record=NUMBER),
             height=NUMBER,
             block_hash=HEX,
@@ -149,6 +150,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             retracted=FLAG,
             retraction_reasons=some(TEXT),
             attestations=some(record(author=HEX, height=NUMBER)),
+            attestations_truncated=FLAG,
             attested_by_own_author=FLAG,
             reasons=_REASONS,
         ),
@@ -266,6 +268,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_proposals": record(quorum=NUMBER, proposals=some(_PROPOSAL), pending=some(_PROPOSAL)),
         "get_checkpoint": record(checkpoint=maybe(_BLOCK_NAME)),
         "get_checkpoints": record(
+            truncated=FLAG,
             height=NUMBER,
             quorum=NUMBER,
             checkpoint=maybe(_BLOCK_NAME),
@@ -363,7 +366,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             payload={"type": "object"},
         ),
         "get_stale_withdrawals": record(withdrawals=some(record(author=HEX, record=maybe(NUMBER), erasure=FLAG))),
-        "get_batches_by_root": record(ids=some(HEX)),
+        "get_batches_by_root": record(ids=some(HEX), truncated=FLAG),
         "get_batch_images": record(
             batch=HEX,
             record_count=NUMBER,
@@ -384,6 +387,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             batch=HEX, clusters=some(record(cluster=maybe(NUMBER), images=NUMBER, first=NUMBER))
         ),
         "get_data_sets": record(
+            truncated=FLAG,
             height=NUMBER,
             total=NUMBER,
             next_before=maybe(NUMBER),
@@ -396,10 +400,11 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                 )
             ),
         ),
-        "get_batch_ids": record(ids=some(HEX)),
+        "get_batch_ids": record(ids=some(HEX), truncated=FLAG),
         "get_batch_parts": record(parts=some(HEX)),
         "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
         "get_batch_grants": record(
+            truncated=FLAG,
             batch=HEX,
             height=NUMBER,
             grants=some(

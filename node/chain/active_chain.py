@@ -30,6 +30,7 @@ from ...consensus.statement import Statement
 from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
 from ..index.block_store import operator_refusals, write_connected, write_header_and_body, write_refused
+from ..index.catalogue import Catalogue
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
 from ..store.errors import StoreError
@@ -122,6 +123,7 @@ class ChainState(ChainReading):
         """A cache of the Merkle trees over the hashes of all registered images. Each block includes their root hashes."""
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
+        self.catalogue = Catalogue()
         self.headers_limit = HEADERS_WAITING_MAX
         self.tolerated_error: StoreError | None = None
         """The database error that occurred while a block was being recorded as invalid, or None if there was none.

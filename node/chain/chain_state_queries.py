@@ -14,6 +14,7 @@ from ...consensus.statement import Statement
 from ...consensus.upgrade import Schedule, UpgradeNeeded
 from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache
 from ..index.block_store import stored_block
+from ..index.catalogue import Catalogue
 from ..index.chain_index import ChainReader
 from ..index.erasure_requests import ErasureIndex
 from ..store.interface import Reader, Store
@@ -36,6 +37,7 @@ class ChainReading:
     trees: RunTrees
     filters: RunFilters
     erasures: ErasureIndex
+    catalogue: Catalogue
 
     @property
     def version(self) -> int:
@@ -59,7 +61,7 @@ class ChainReading:
     def snapshot(self) -> Iterator[ChainReader]:
         """Open a consistent snapshot of the chain and its indexes."""
         with self.store.read() as reader:
-            yield ChainReader(reader, self.filters, self.erasures)
+            yield ChainReader(reader, self.filters, self.erasures, self.catalogue)
 
     @contextmanager
     def view(self) -> Iterator[StateView]:

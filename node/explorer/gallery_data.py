@@ -12,7 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.combine_registrations import result_of
-from ...consensus.enums_and_permissions import Kind, Role, StageType
+from ...consensus.enums_and_permissions import Role, StageType
 from ...consensus.image_records import NO_CLUSTER, RECORD_BYTES
 from ...consensus.payloads import Stage
 from ...media.dataset.built_in_models import facts_of
@@ -42,7 +42,7 @@ FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
 """Maximum number of images in a batch or cluster that are tried as the gallery's sample. Withdrawn ones are skipped."""
 BATCHES_COUNTED_MAX: Final = 10_000
-"""Maximum number of batches counted for one model on the models page."""
+"""Unused, since all batches of a model are counted. It is kept for code written for earlier releases."""
 BATCHES_SEARCHED_MAX: Final = 20
 """Number of a model's newest batches that are searched for sample images. Some may be private or withdrawn."""
 MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
@@ -140,9 +140,12 @@ class Gallery:
         chain, text = self._snapshot.chain, self._snapshot.text
         stored = chain.statement(entry.id)
         payload = None if stored is None else text.payload(entry.id, stored[1].decode_payload())
-        batches = list(islice(chain.naming(entry.id, Kind.IMAGE_BATCH), BATCHES_COUNTED_MAX))
+        batches, total = self._snapshot.catalogue.made_with(
+            self._snapshot, entry.id, limit=BATCHES_SEARCHED_MAX
+        )
         reasons = self._snapshot.revocations().of_statement(entry.id)
-        own, others = RelatedStatements(chain).measurements(entry.id, entry.author)
+        related = RelatedStatements(chain)
+        own, others = related.measurements(entry.id, entry.author)
         return {
             "id": entry.id.hex(),
             "author": entry.author.hex(),
@@ -152,7 +155,8 @@ class Gallery:
             "built_in": facts_of(payload.artifact) if isinstance(payload, Stage) else None,
             "result": result_of(reasons).value,
             "reasons": reasons_view(reasons),
-            "batches": len(batches),
+            "batches": total,
+            "has_more_measurements": related.was_cut(entry.id),
             "measured": [
                 {"id": statement.id.hex(), "is_own": statement.author == entry.author, **stage_view(stage)}
                 for _, statement in (*own, *others)
@@ -161,13 +165,10 @@ class Gallery:
             "faces": self._made_with(batches),
         }
 
-    def _made_with(self, batches: list[Place]) -> list[dict[str, Any]]:
-        """Return sample images of a generator model, from the newest of its `batches` that has any to show."""
-        for place in reversed(batches[-BATCHES_SEARCHED_MAX:]):
-            statement = self._snapshot.chain.statement_at(place)
-            faces = (
-                [] if statement is None else self.batch(statement.id, faces=FACES_OF_A_MODEL).get("faces", [])
-            )
+    def _made_with(self, batches: list[CatalogueEntry]) -> list[dict[str, Any]]:
+        """Return sample images of a generator model, from the first of its `batches` that has any to show."""
+        for entry in batches:
+            faces = self.batch(entry.id, faces=FACES_OF_A_MODEL).get("faces", [])
             if faces:
                 return list(faces)
         return []

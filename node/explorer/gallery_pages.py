@@ -126,13 +126,13 @@ async def model(request: web.Request) -> web.Response:
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
     def compute(snapshot: ChainSnapshot) -> tuple[dict[str, Any], list[dict[str, Any]], int]:
-        entry, chain = snapshot.state.stage(model_id), snapshot.chain
+        entry = snapshot.state.stage(model_id)
         if entry is None or entry.stage_type != StageType.TRAINING:
             raise not_found(STATEMENT_NOT_FOUND, f"no model has the id {model_id.hex()}", got=model_id.hex())
-        shown, places = Gallery(snapshot, context.objects), list(chain.naming(model_id, Kind.IMAGE_BATCH))
-        newest = islice(reversed(places), (number - 1) * BATCHES_PER_PAGE, number * BATCHES_PER_PAGE)
+        shown, skip = Gallery(snapshot, context.objects), (number - 1) * BATCHES_PER_PAGE
+        found, total = snapshot.catalogue.made_with(snapshot, model_id, skip=skip, limit=BATCHES_PER_PAGE)
         card = shown.model(CatalogueEntry(entry.height, model_id, entry.author, entry.stage_type))
-        return card, [shown.batch(chain.header_at(place)[0]) for place in newest], len(places)
+        return card, [shown.batch(batch.id) for batch in found], total
 
     card, batches, total = await context.reader.view(compute)
     pages = max(-(-total // BATCHES_PER_PAGE), 1)

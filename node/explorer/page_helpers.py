@@ -6,6 +6,7 @@ import asyncio
 import re
 import shlex
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from typing import Any
 from urllib.parse import quote
 
@@ -24,6 +25,9 @@ from .rendering import render
 
 Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
+_partial_answers_before: ContextVar[int] = ContextVar("partial_answers_before")
+"""The catalogue's count of partial answers when the request began. If it has grown, the page may lack entries."""
+
 
 async def show_page(request: web.Request, template: str, **values: Any) -> web.Response:
     """Render a template with the values that every page needs: node status, root path and the names of keys."""
@@ -31,6 +35,8 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     key_names = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
     names = {key.hex(): name for key, name in key_names.items()}
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
+    partial_answers = context.reader.catalogue.partial_answers
+    values["is_indexing"] = partial_answers > _partial_answers_before.get(partial_answers)
     text = render(template, path=request.path, root=root_of(request), names=names, **values)
     return web.Response(text=text, content_type="text/html")
 
@@ -101,6 +107,7 @@ def as_page(handler: Page) -> Page:
     """Wrap a page handler so that an `ApiProblem` is shown as an HTML error page."""
 
     async def answer(request: web.Request) -> web.StreamResponse:
+        before = _partial_answers_before.set(context_of(request).reader.catalogue.partial_answers)
         try:
             return await handler(request)
         except ApiProblem as problem:
@@ -108,6 +115,8 @@ def as_page(handler: Page) -> Page:
             response.set_status(problem.status)
             response.headers.update(problem.headers)
             return response
+        finally:
+            _partial_answers_before.reset(before)
 
     return answer
 

@@ -38,7 +38,7 @@ from .image_grid import face_page, is_held
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
 from .rendering import static_files
-from .search import find, find_models, find_titles
+from .search import FOUND_MAX, find, find_models, find_titles
 from .statement_page import LABELS, PAGE_MAX, statement
 from .thumbnails import add_thumbnails
 
@@ -234,7 +234,9 @@ async def search(request: web.Request) -> web.Response:
         return web.Response(status=303, headers={"Location": root_of(request) + found[0].page})
     asked = search_of(context.node)
     missing = await context.reader.view(lambda snapshot: judge_missing(snapshot, asked))
-    response = await show_page(request, "search.html", wanted=wanted, found=found, missing=missing)
+    response = await show_page(
+        request, "search.html", wanted=wanted, found=found, missing=missing, is_cut=len(found) >= FOUND_MAX
+    )
     if not found:
         response.set_status(404)
     return response

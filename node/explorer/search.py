@@ -80,12 +80,12 @@ def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
     if digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN:
         return []  # a title that quotes a hash must not hide that nothing has this hash
     names, words = names_of(snapshot.chain, snapshot.state), text.casefold().split()
-    found, _ = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
+    found = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
     return [
         SearchResult(
             kind="statement", name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex()
         )
-        for entry in found
+        for entry in found.entries
         if entry.title and any(word in entry.title.casefold() for word in words)
     ]
 

@@ -82,13 +82,11 @@ def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: Mempo
 
 
 def _reasons(snapshot: ChainSnapshot, statement_id: bytes, mined: BatchHeader | None) -> tuple[Reason, ...]:
-    """Return what speaks against a statement. For a batch, the slow search runs only if it can find something."""
+    """Return what speaks against a statement. `mined` is its header if it is a mined batch, which may be pruned."""
     reader = snapshot.revocations()
     if mined is None:
         return reader.of_statement(statement_id)
-    entries = filter(None, map(snapshot.state.stage, snapshot.catalogue.measurements(snapshot, mined.model)))
-    was_withdrawn = any(entry.retracted_height or entry.heights.reinstated for entry in entries)
-    return reader.of_batch(statement_id, mined, measurements=was_withdrawn)
+    return reader.of_batch(statement_id, mined, measurements=True)
 
 
 def _check_network(request: web.Request) -> None:

@@ -1,4 +1,4 @@
-"""Lists the chain's data sets, batches and stages, for the API and the explorer.
+"""Lists the chain's data sets, and joins all indexes of blocks into one database (see `block_index`).
 
 A data set is a published batch whose parts are all on the chain. The catalogue holds only what a later block cannot
 change, so withdrawals and the names of keys are looked up for each page. A page costs the same on any chain, and a
@@ -8,48 +8,37 @@ search reads one short text for each data set. Titles and names are kept as they
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections import Counter
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import groupby, islice
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, cast
 
 from ...consensus.audit.batch_groups import choose_parts
-from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import Kind, StageType
-from ...consensus.payloads import ImageBatch, Stage
-from ...consensus.state import StageEntry
-from ...consensus.statement import BatchHeader, Statement, StatementHeader
+from ...consensus.enums_and_permissions import Kind
+from ...consensus.image_records import Records
+from ...consensus.payloads import Stage
+from ...consensus.statement import BatchHeader, StatementHeader
 from ...consensus.withhold_or_erase_requests import is_unpublished
 from ...media.dataset.title import title_in
-from ...media.marks.generator_model import VERSION_DETAIL, model_label
-from ..store.schema import Table
-from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex
-from .chain_index import ChainReader, Place
+from ..bounded_dict import put_bounded
+from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex, id_range
+from .block_index import HasChain, IndexedStatement, IndexIncomplete, place_at
+from .chain_index import ChainReader
+from .stage_index import CatalogueEntry, StageIndex, label_of
+from .watermark_index import WatermarkIndex
+
+__all__ = ["Catalogue", "CatalogueEntry", "DataSetEntry", "FoundDataSets", "PublishedPart", "catalogue_of"]
 
 FILES_SAMPLED: Final = 6
 """Number of a part's files from which its download size is estimated."""
+MODELS_KEPT: Final = 256
 
-
-class HasChain(Protocol):
-    """A snapshot of the chain."""
-
-    @property
-    def chain(self) -> ChainReader:
-        """The reader of the snapshot."""
-
-
-@dataclass(frozen=True, slots=True)
-class CatalogueEntry:
-    """A statement that registers images, or a stage such as training a model."""
-
-    height: int
-    id: bytes
-    author: bytes
-    stage_type: int
-    """The `StageType` of a stage, or 0 for an image batch."""
+_NUMBER_MAX: Final = 2**63 - 1
+_DATA_SETS: Final = "SELECT number, id, parts, title, model_label, position FROM data_sets"
+_NOT_AMONG: Final = "position NOT IN (SELECT value FROM json_each(?))"
+_Condition = tuple[str, list[object]]
+"""An SQL condition with its parameters."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +58,7 @@ class DataSetEntry:
     """A published batch with all its parts. The first part gives its author, title and model."""
 
     number: int
-    """Its position among the chain's data sets, from 1."""
+    """Its position among the chain's data sets, from 1. It is 0 while older blocks are still to be indexed."""
     id: bytes
     """The id to fetch: that of the group if there are several parts and it leads to them, else the first part's."""
     parts: tuple[PublishedPart, ...]
@@ -84,6 +73,17 @@ class DataSetEntry:
         )
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FoundDataSets:
+    """A page of data sets, newest first."""
+
+    entries: list[DataSetEntry]
+    total: int
+    """How many match, on all pages together."""
+    is_partial: bool
+    """Whether some may be missing from the page and from `total`, because blocks are still to be indexed."""
+
+
 class ShownText(Protocol):
     """Decides what a node shows of its data sets."""
 
@@ -91,72 +91,48 @@ class ShownText(Protocol):
     def by_operator(self) -> frozenset[bytes]:
         """The ids of the statements that the operator has hidden."""
 
+    def hidden_ids(self) -> Iterable[bytes]:
+        """Return the ids of the batches and stages whose text is hidden, apart from measurements."""
+
     def data_set(self, entry: DataSetEntry) -> DataSetEntry:
         """Return a data set without its hidden text."""
 
 
-class Catalogue(GroupIndex):
+class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     """A thread-safe index of the active chain's data sets, batches and stages, pruned ones included."""
+
+    TABLES = ("published", "data_sets")
+    SCHEMA = """
+        CREATE TABLE published (position INTEGER PRIMARY KEY, id UNIQUE, header, sample, title, model_label, is_new);
+        CREATE INDEX published_new ON published (position) WHERE is_new;
+        CREATE TABLE data_sets (
+            position INTEGER PRIMARY KEY, number, id, first, author, clustering, model,
+            title_text, model_text, parts, title, model_label
+        );
+        CREATE INDEX data_sets_by_number ON data_sets (number);
+        CREATE INDEX data_sets_by_id ON data_sets (id);
+        CREATE INDEX data_sets_by_first ON data_sets (first);
+        CREATE INDEX data_sets_by_clustering ON data_sets (clustering);
+    """
 
     def __init__(self) -> None:
         super().__init__()
-        self._entries: dict[tuple[int, bytes | None], list[CatalogueEntry]] = {}
-        """By stage type and author, oldest first. The author None stands for all."""
-        self._images: list[tuple[int, int]] = []
-        """The height and the number of images of each batch statement."""
-        self._data_sets: list[DataSetEntry] = []
-        self._split: dict[bytes, list[DataSetEntry]] = {}
-        """The data sets of several parts, by group."""
-        self._measurements: dict[bytes, list[bytes]] = {}
-        # These are looked up by the ids of statements on the chain, so a reorganisation need not clear them.
-        self._published: dict[bytes, PublishedPart] = {}
-        self._numbers: dict[bytes, int] = {}
-        """The number of each data set, by its first part."""
-        self._titles: dict[bytes, str] = {}
-        self._model_labels: dict[bytes, str] = {}
-        self._unpublished_models: set[bytes] = set()
-
-    def newest(
-        self, snapshot: HasChain, stage_type: int, *, author: bytes | None = None, skip: int = 0, limit: int
-    ) -> tuple[list[CatalogueEntry], int]:
-        """Return a page of the entries of one type (0 for batches), newest first, and how many there are in all."""
-        with self._at(snapshot.chain):
-            entries = self._entries.get((stage_type, author), [])
-            end = max(len(entries) - skip, 0)
-            return entries[max(end - limit, 0) : end][::-1], len(entries)
-
-    def counted(self, snapshot: HasChain, stage_type: int) -> Counter[bytes]:
-        """Return how many entries of one type (0 for batches) each author has signed."""
-        with self._at(snapshot.chain):
-            own = self._entries.items()
-            return +Counter({key: len(items) for (kind, key), items in own if key and kind == stage_type})
-
-    def models(self, snapshot: HasChain) -> list[tuple[CatalogueEntry, str]]:
-        """Return every model with its name and version, oldest first."""
-        with self._at(snapshot.chain):
-            entries = self._entries.get((StageType.TRAINING, None), ())
-            return [(entry, self._model_labels[entry.id]) for entry in entries]
-
-    def measurements(self, snapshot: HasChain, model: bytes) -> tuple[bytes, ...]:
-        """Return the ids of a model's evaluations and privacy reports."""
-        with self._at(snapshot.chain):
-            return tuple(self._measurements.get(model, ()))
+        self._models: dict[bytes, Stage | None] = {}
+        """Recently named models. An id fixes its stage, so none goes stale."""
 
     def title(self, snapshot: HasChain, header: BatchHeader) -> str | None:
         """Return the title of any batch on the chain, or None if it has none."""
-        with self._at(snapshot.chain):
-            return self._titles.get(header.clustering)
+        return _title(snapshot.chain, header)
 
     def published_parts(self, snapshot: HasChain, ids: Sequence[bytes]) -> tuple[PublishedPart, ...]:
         """Return the parts with these ids, which must be on the chain, or none unless all are published."""
-        with self._at(snapshot.chain):
+        chain = snapshot.chain
+        with self._following(chain):
+            if self._highest_gap():
+                with self._transaction():
+                    for height in {place.height for place in map(chain.place_of, ids) if place}:
+                        self._read_block(chain, height)
             return self._parts(ids)
-
-    def images_per_block(self, snapshot: HasChain, limit: int) -> list[tuple[int, int]]:
-        """Return the height and the number of images of the newest blocks that register any, oldest first."""
-        with self._at(snapshot.chain):
-            blocks = islice(groupby(reversed(self._images), key=lambda item: item[0]), limit)
-            return [(height, sum(count for _, count in batches)) for height, batches in blocks][::-1]
 
     def data_sets(
         self,
@@ -167,33 +143,70 @@ class Catalogue(GroupIndex):
         before: int | None,
         limit: int,
         text: ShownText,
-    ) -> tuple[list[DataSetEntry], int]:
-        """Return the newest data sets with a number below `before` that match `words`, and how many match in all.
+    ) -> FoundDataSets:
+        """Return the newest data sets with a number below `before` that match `words`.
 
         Each word must be in the title, the model's name or the author's name from `names`, in any letter case, or
         be the start of the id or of the author's key. Nothing that `text` hides is returned, matched or counted.
+        With `before`, this raises IndexIncomplete, since the data sets are numbered when all are known.
         """
-        with self._at(snapshot.chain):
-            found = _matching_all(self._listed(text), words, names)
-            if words.strip():
-                found = _matching_all(list(map(text.data_set, found)), words, names)
-            end = len(found) if before is None else bisect_left(found, before, key=lambda entry: entry.number)
-            page = [self._resolved(entry) for entry in reversed(found[max(end - limit, 0) : end])]
-            return list(map(text.data_set, page)), len(found)
+        wanted = set(words.casefold().split())
+        hidden = list(text.hidden_ids()) if wanted else []
+        with self._partly(snapshot.chain) as gap:
+            if gap and before is not None:
+                raise IndexIncomplete
+            left_out = self._hidden_by_operator(text)
+            conditions = [self._condition(word, names, hidden) for word in wanted]
+            left_out |= self._matching_only_hidden_title(wanted, names, hidden, text)
+            conditions.append((_NOT_AMONG, [json.dumps(list(left_out))]))
+            where = " AND ".join(sql for sql, _ in conditions)
+            values = [value for _, given in conditions for value in given]
+            if wanted or gap:
+                total = self._value(f"SELECT count(*) FROM data_sets WHERE {where}", *values)  # noqa: S608
+            else:
+                total = (self._value("SELECT max(number) FROM data_sets") or 0) - len(left_out)
+            end = self._value(
+                "SELECT position FROM data_sets WHERE number >= ? ORDER BY number LIMIT 1", before
+            )
+            query = f"{_DATA_SETS} WHERE {where} AND position < ? ORDER BY position DESC LIMIT ?"
+            rows = self._rows(query, *values, end or _NUMBER_MAX, limit) if total else []
+            page = [self._resolved(self._entry(row)) for row in rows]
+        return FoundDataSets(entries=list(map(text.data_set, page)), total=total, is_partial=bool(gap))
 
-    def _listed(self, text: ShownText) -> list[DataSetEntry]:
-        """Return the data sets without those whose parts the operator has all hidden."""
-        hidden, entries = text.by_operator, self._data_sets
-        numbers = {
-            self._numbers[part] for part in hidden if self._numbers.get(part, 0) in range(1, len(entries) + 1)
-        }
-        if not numbers:
-            return entries
-        entries = entries.copy()
-        for number in sorted(numbers, reverse=True):
-            if all(part.id in hidden for part in entries[number - 1].parts):
-                del entries[number - 1]
-        return entries
+    def _hidden_by_operator(self, text: ShownText) -> set[int]:
+        """Return the positions of the data sets whose parts the operator has all hidden."""
+        query, hidden = "SELECT position, parts FROM data_sets WHERE first = ?", text.by_operator
+        rows = (row for part in hidden for row in self._rows(query, part))
+        return {position for position, parts in rows if hidden.issuperset(_split(parts))}
+
+    def _condition(self, word: str, names: Mapping[bytes, str], hidden: Iterable[bytes]) -> _Condition:
+        if PREFIX_DIGITS_MIN <= len(word) <= 2 * HASH_BYTES and not word.strip("0123456789abcdef"):
+            # A title that quotes an id must not turn up beside the data set that has this id.
+            by_id = "(id BETWEEN ? AND ? OR first BETWEEN ? AND ? OR author BETWEEN ? AND ?)"
+            bounds: list[object] = [*id_range(word)] * 3
+            if self._rows(f"SELECT 1 FROM data_sets WHERE {by_id} LIMIT 1", *bounds):  # noqa: S608
+                return by_id, bounds
+        authors = [key for key, name in names.items() if word in name.casefold()]
+        in_model = "instr(model_text, ?) AND hex(model) NOT IN (SELECT value FROM json_each(?))"
+        sql = f"(instr(title_text, ?) OR {in_model} OR author IN ({', '.join('?' * len(authors))}))"
+        return sql, [_utf8(word), _utf8(word), json.dumps([item.hex().upper() for item in hidden]), *authors]
+
+    def _matching_only_hidden_title(
+        self, words: Iterable[str], names: Mapping[bytes, str], hidden: Iterable[bytes], text: ShownText
+    ) -> set[int]:
+        """Return the positions of the data sets that may have a hidden title, and do not match as they are shown."""
+        query = f"{_DATA_SETS} WHERE first = ?1 OR clustering = ?1"
+        found = set()
+        for position, row in {row[-1]: row for item in hidden for row in self._rows(query, item)}.items():
+            shown = text.data_set(self._entry(row))
+            if not all(_matches(shown, word, names) for word in words):
+                found.add(position)
+        return found
+
+    def _entry(self, row: Any) -> DataSetEntry:
+        number, batch, parts, title, model = row[:5]
+        entry = DataSetEntry(number=number or 0, id=batch, parts=self._parts(_split(parts)))
+        return entry.with_text(title, model)
 
     def _resolved(self, entry: DataSetEntry) -> DataSetEntry:
         """Make a split data set agree with what its group's id leads to now, since any key may add to a group."""
@@ -206,93 +219,116 @@ class Catalogue(GroupIndex):
         return replace(entry, id=first.id)
 
     def _parts(self, ids: Sequence[bytes]) -> tuple[PublishedPart, ...]:
-        parts = tuple(filter(None, map(self._published.get, ids)))
+        query = "SELECT position, id, header, sample FROM published WHERE id = ?"
+        parts = tuple(_part(*row) for part in ids for row in self._rows(query, part))
         return parts if len(parts) == len(ids) else ()
 
-    def _heights_in_store(self, chain: ChainReader) -> Iterable[int]:
-        rows = chain.reader.scan(Table.STAGES)
-        return (StageEntry.decode(value).height for key, value in rows if len(key) == HASH_BYTES)
-
-    def _add(self, chain: ChainReader, place: Place, statement: bytes, header: StatementHeader, /) -> None:
-        super()._add(chain, place, statement, header)
-        stored, stage_type = chain.statement_at(place), 0
-        if (batch := header.batch) is not None:
-            self._append(self._images, (place.height, batch.record_count))
-            if batch.public and batch.model not in self._unpublished_models:
-                part = PublishedPart(
-                    id=statement,
-                    author=header.author,
-                    height=place.height,
-                    header=batch,
-                    sample=_sample(stored),
-                )
-                self._add_published(part)
-        elif stored is not None and header.kind is Kind.STAGE:
-            stage = Stage.decode(stored.payload)
-            stage_type = stage.stage_type
-            self._add_stage(statement, stage)
-        else:
+    def _add(self, chain: ChainReader, item: IndexedStatement, /) -> None:
+        super()._add(chain, item)
+        batch = item.header.batch
+        if batch is None or not batch.public:
             return
-        entry = CatalogueEntry(place.height, statement, header.author, stage_type)
-        for author in (None, header.author):
-            self._append(self._entries.setdefault((stage_type, author), []), entry)
+        if batch.model not in self._models:
+            put_bounded(self._models, batch.model, _stage(chain, batch.model), MODELS_KEPT)
+        model = self._models[batch.model]
+        if model is not None and is_unpublished(model.details):
+            return
+        shown = (_title(chain, batch), None if model is None else label_of(model))
+        facts = (item.header.encode(), _sample(item.records))
+        self._insert("published", item.position, item.id, *facts, *shown, batch.part_count > 1)
+        if batch.part_count == 1:
+            self._list(item.position, item.id, (item.id,), item.header, shown)
 
-    def _add_stage(self, statement: bytes, stage: Stage) -> None:
-        if stage.stage_type == StageType.TRAINING:
-            self._model_labels[statement] = model_label(stage.name, dict(stage.details).get(VERSION_DETAIL))
-            if is_unpublished(stage.details):
-                self._unpublished_models.add(statement)
-        elif stage.stage_type in MEASUREMENTS:
-            for model in stage.inputs:
-                self._append(self._measurements.setdefault(model, []), statement)
-        elif title := title_in(stage.details):
-            self._titles[statement] = title
+    def _on_complete(self) -> None:
+        """List the split batches that are complete now, and number the new data sets."""
+        super()._on_complete()
+        for position, part in self._rows("SELECT position, id FROM published WHERE is_new ORDER BY 1"):
+            self._list_if_complete(position, *self._parts((part,)))
+        self._rows("UPDATE published SET is_new = 0 WHERE is_new")
+        known = self._value("SELECT max(number) FROM data_sets") or 0
+        new = self._rows("SELECT position FROM data_sets WHERE number IS NULL ORDER BY 1")
+        for number, (position,) in enumerate(new, known + 1):
+            self._rows("UPDATE data_sets SET number = ? WHERE position = ?", number, position)
 
-    def _add_published(self, part: PublishedPart) -> None:
-        """Remember a part, and list its batch if that is complete now."""
-        self._published[part.id] = part
+    def _list_if_complete(self, position: int, part: PublishedPart) -> None:
+        """List a split batch if the part at `position` is the last that it lacked."""
         group = part.header.group
-        if part.header.part_count == 1:
-            self._list(part.id, (part,))
+        listed = self._rows("SELECT parts FROM data_sets WHERE id = ?", group)
+        used = {item for (parts,) in listed for item in _split(parts)}
+        query = (
+            "SELECT id FROM members JOIN published USING (position, id) WHERE group_id = ? AND position <= ?"
+        )
+        unused = {item for (item,) in self._rows(query, group, position)} - used
+        if len(unused) < part.header.part_count:
             return
-        listed = self._split.setdefault(group, [])
-        used = {item.id for entry in listed for item in entry.parts}
-        free = [item for item in self._members(group) if item.id in self._published and item.id not in used]
-        if len(free) >= part.header.part_count and (ids := choose_parts(group, free, part.id)):
-            self._append(listed, self._list(group, self._parts(ids)))
+        free = [member for member in self._members(group) if member.id in unused]
+        if ids := choose_parts(group, free, part.id):
+            query = "SELECT header, title, model_label FROM published WHERE id = ?"
+            ((header, title, model),) = self._rows(query, ids[0])
+            self._list(position, group, ids, StatementHeader.decode(header), (title, model))
 
-    def _list(self, batch: bytes, parts: tuple[PublishedPart, ...]) -> DataSetEntry:
-        header = parts[0].header
-        title, model = self._titles.get(header.clustering), self._model_labels.get(header.model)
-        entry = DataSetEntry(number=len(self._data_sets) + 1, id=batch, parts=parts).with_text(title, model)
-        self._append(self._data_sets, entry)
-        self._numbers[parts[0].id] = entry.number
-        return entry
+    def _list(
+        self,
+        position: int,
+        batch: bytes,
+        parts: Sequence[bytes],
+        first: StatementHeader,
+        shown: tuple[str | None, str | None],
+    ) -> None:
+        if (header := first.batch) is not None:
+            texts = (_utf8((text or "").casefold()) for text in shown)
+            searched = (parts[0], first.author, header.clustering, header.model, *texts)
+            self._insert("data_sets", position, None, batch, *searched, b"".join(parts), *shown)
 
 
-def _sample(batch: Statement | None) -> tuple[bytes, ...]:
-    if batch is None:
-        return ()
-    records = ImageBatch.decode(batch.payload).records
+def catalogue_of(chain: ChainReader) -> Catalogue:
+    """Return the node's catalogue. A reader that was made without one gets its own, in memory."""
+    if chain.catalogue is None:
+        chain.catalogue = Catalogue()
+    return chain.catalogue
+
+
+def _stage(chain: ChainReader, statement: bytes) -> Stage | None:
+    stored = chain.statement(statement)
+    return Stage.decode(stored[1].payload) if stored is not None and stored[1].kind is Kind.STAGE else None
+
+
+def _title(chain: ChainReader, header: BatchHeader) -> str | None:
+    stage = _stage(chain, header.clustering)
+    return None if stage is None else title_in(stage.details) or None
+
+
+def _sample(records: Records | None) -> bytes:
+    if records is None:
+        return b""
     count = min(len(records), FILES_SAMPLED)
-    return tuple(records[at * len(records) // count].file_hash for at in range(count))
+    return b"".join(records[at * len(records) // count].file_hash for at in range(count))
 
 
-def _matching_all(entries: list[DataSetEntry], words: str, names: Mapping[bytes, str]) -> list[DataSetEntry]:
-    for word in set(words.casefold().split()):
-        entries = _matching(entries, word, names)
-    return entries
+def _split(hashes: bytes) -> tuple[bytes, ...]:
+    return tuple(hashes[at : at + HASH_BYTES] for at in range(0, len(hashes), HASH_BYTES))
 
 
-def _matching(entries: list[DataSetEntry], word: str, names: Mapping[bytes, str]) -> list[DataSetEntry]:
-    if len(word) >= PREFIX_DIGITS_MIN and not word.strip("0123456789abcdef"):
-        # A title that quotes an id must not turn up beside the data set that has this id.
-        by_id = [
-            entry
-            for entry in entries
-            if any(key.hex().startswith(word) for key in (entry.id, entry.parts[0].id, entry.parts[0].author))
-        ]
-        if by_id:
-            return by_id
-    authors = {key for key, name in names.items() if word in name.casefold()}
-    return [entry for entry in entries if word in entry.searched_text or entry.parts[0].author in authors]
+def _utf8(text: str) -> bytes:
+    """Texts are searched as bytes, because a visitor's word may have characters that SQLite's strings cannot."""
+    return text.encode(errors="surrogatepass")
+
+
+def _part(position: int, statement: bytes, encoded: bytes, sample: bytes) -> PublishedPart:
+    header = StatementHeader.decode(encoded)
+    return PublishedPart(
+        id=statement,
+        author=header.author,
+        height=place_at(position).height,
+        header=cast("BatchHeader", header.batch),
+        sample=_split(sample),
+    )
+
+
+def _matches(entry: DataSetEntry, word: str, names: Mapping[bytes, str]) -> bool:
+    first = entry.parts[0]
+    if len(word) >= PREFIX_DIGITS_MIN and any(
+        key.hex().startswith(word) for key in (entry.id, first.id, first.author)
+    ):
+        return True
+    return word in entry.searched_text or word in names.get(first.author, "").casefold()

@@ -12,6 +12,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.block import Body, SealedHeader
@@ -28,6 +29,9 @@ from ..store.schema import Table, height_key, prefix_stop
 from .erasure_requests import ErasureIndex, SignedErasure
 from .errors import RowDamaged, StoreDamaged
 from .pruned_body import IndexRow, PrunedBody
+
+if TYPE_CHECKING:
+    from .catalogue import Catalogue
 
 HEADER_FLAG_INVALID = 1
 HEADER_FLAG_BODY = 2
@@ -196,14 +200,19 @@ class ChainReader:
     """Answers queries about the active chain from one snapshot of the store."""
 
     def __init__(
-        self, reader: Reader, filters: RunFilters | None = None, erasures: ErasureIndex | None = None
+        self,
+        reader: Reader,
+        filters: RunFilters | None = None,
+        erasures: ErasureIndex | None = None,
+        catalogue: Catalogue | None = None,
     ) -> None:
         """`reader` is a snapshot of the store, and must stay open while this object is used.
 
-        `filters` (Bloom filters over image hashes) and `erasures` (known requests to erase files) are
-        optional caches, shared between snapshots, that speed up queries.
+        `filters` (Bloom filters over image hashes), `erasures` (known requests to erase files) and `catalogue`
+        are optional caches, shared between snapshots, that speed up queries.
         """
         self.reader = reader
+        self.catalogue = catalogue
         self._filters = filters or RunFilters(bytes_max=0)
         self._erasures = erasures
         self._tip_hash: bytes | None = None

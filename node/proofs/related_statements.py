@@ -2,7 +2,7 @@
 
 If there are too many to report, each author gets a quota, which is filled with that author's oldest
 statements. Later statements thus cannot push out earlier ones, and an unfavourable measurement cannot be
-hidden by flooding.
+hidden by flooding. `RelatedStatements.was_cut` says whether any were left out.
 
 A proof file has room for 32 statements besides the batch, and is filled in this order:
 
@@ -18,18 +18,17 @@ and attestations by disputed keys, are left out everywhere.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
 from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
-from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.enums_and_permissions import Kind, Role
-from ...consensus.payloads import Attestation, Retract, Stage
+from ...consensus.payloads import Attestation, Retract
 from ...consensus.state import StateView, withdrawn_key
 from ...consensus.statement import ABSENT, Statement
+from ..index.catalogue import catalogue_of
 from ..index.chain_index import ChainReader, Place, pick_statement
 from ..store.schema import Table, prefix_stop
 
@@ -49,14 +48,12 @@ THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
 """Maximum total number of a model's evaluations and privacy reports that are reported from third parties."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
-"""Maximum number of blocks that are read, oldest first, to find the statements about one image or model.
-
-It applies to claims of having reproduced an image, and to a model's evaluations and privacy reports.
-"""
+"""Maximum number of blocks that are read, oldest first, to find the attestations of one batch."""
 
 _RECORD_BYTES: Final = 4
 
 PlacedStatement = tuple[Place, Statement]
+_Statements = tuple[PlacedStatement, ...]
 
 
 class RelatedStatements:
@@ -68,6 +65,8 @@ class RelatedStatements:
         self._state = StateView(chain.reader)
         self._height = -1
         self._statements: tuple[Statement | None, ...] = ()
+        self._measured: dict[tuple[bytes, bytes], tuple[_Statements, _Statements]] = {}
+        self._cut: set[bytes] = set()
 
     def counting_withdrawals(self, target: bytes) -> Iterator[tuple[int | None, PlacedStatement]]:
         """Yield the withdrawals of a statement and of its images that were not undone, oldest first.
@@ -128,8 +127,10 @@ class RelatedStatements:
                 continue
             by_author = own if statement.author == batch.author else found
             by_author.setdefault(statement.author, (place, statement))
-            if own and len(found) >= ATTESTATIONS_REPORTED:
+            if own and len(found) > ATTESTATIONS_REPORTED:
                 break
+        if len(found) > ATTESTATIONS_REPORTED:
+            self._cut.add(batch.id)
         return (*islice(found.values(), ATTESTATIONS_REPORTED), *own.values())
 
     def records(self, batch: bytes) -> frozenset[int]:
@@ -156,23 +157,25 @@ class RelatedStatements:
 
         `model` is the id of the statement that records the model's training.
         """
-        own: list[PlacedStatement] = []
-        others: list[PlacedStatement] = []
-        shares: Counter[tuple[bytes, int]] = Counter()
-        search = () if model == ABSENT else self._naming(model, Kind.STAGE, blocks_max=BLOCKS_OPENED_MAX)
-        for place, statement in search:
-            payload = statement.decode_payload()
-            if not isinstance(payload, Stage) or payload.stage_type not in MEASUREMENTS:
-                continue
-            share = (statement.author, int(payload.stage_type))
-            is_own = statement.author == author
-            if shares[share] >= MEASUREMENTS_EACH or not (
-                is_own or len(others) < THIRD_PARTY_MEASUREMENTS_REPORTED
-            ):
-                continue
-            shares[share] += 1
-            (own if is_own else others).append((place, statement))
-        return tuple(own), tuple(others)
+        if (model, author) not in self._measured:
+            index = catalogue_of(self._chain)
+            found = [] if model == ABSENT else index.measurements(self._chain, model, each=MEASUREMENTS_EACH)
+            own = sorted(place for series in found if series.author == author for place in series.oldest)
+            others = sorted(place for series in found if series.author != author for place in series.oldest)
+            del others[THIRD_PARTY_MEASUREMENTS_REPORTED:]
+            if sum(series.count for series in found) > len(own) + len(others):
+                self._cut.add(model)
+            self._measured[model, author] = tuple(self._read(own)), tuple(self._read(others))
+        return self._measured[model, author]
+
+    def was_cut(self, target: bytes) -> bool:
+        """Return whether a limit has cut the measurements of a model, or the attestations of a batch, so far."""
+        return target in self._cut
+
+    def _read(self, places: Iterable[Place]) -> Iterator[PlacedStatement]:
+        for place in places:
+            if (statement := self._chain.statement_at(place)) is not None:
+                yield place, statement
 
     def _is_disputed(self, key: bytes, height: int) -> bool:
         return disputed_since((self._state.role(role, key) for role in Role), height) is not None
@@ -182,6 +185,7 @@ class RelatedStatements:
         for place in self._chain.naming(target, kind):
             if place.height != self._height:
                 if opened == blocks_max:
+                    self._cut.add(target)
                     return
                 opened += 1
                 self._height, self._statements = place.height, self._chain.statements_at(place.height)

@@ -162,7 +162,7 @@ class RevocationReader:
         """Return the reasons why a batch is revoked, even if it was pruned.
 
         With `measurements`, they include notes on withdrawn measurements of its model. Those cannot change the
-        result, and the search for them takes longer with every batch of the model.
+        result.
         """
         stages = self._stages(batch_references(header), header.model if measurements else ABSENT)
         return reasons_of_statement(self._facts(batch, stages), None)

@@ -62,6 +62,11 @@ class DataDir:
         return self.root / "store"
 
     @property
+    def catalogue(self) -> Path:
+        """The SQLite database with the node's index of batches and stages, which it can build again."""
+        return self.store / "catalogue.sqlite"
+
+    @property
     def keys(self) -> Path:
         """The folder of the private keys that sign statements and blocks."""
         return self.root / "keys"

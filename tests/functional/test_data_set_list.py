@@ -19,7 +19,6 @@ from facechain.media.portraits.options import PortraitOptions
 from facechain.node.api.views.data_sets import DataSetReader
 from facechain.node.client import NodeClient, RefusedError
 from facechain.node.explorer import network_activity
-from facechain.node.index import batch_groups
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.maintenance import prune
 from support.api import register, serve, write_objects
@@ -106,9 +105,7 @@ async def test_copy_or_invented_group_does_not_take_over_an_id():
         assert await listed(served, "short_id") == [first.id.hex()[:12], group[:12]]
 
 
-@pytest.mark.parametrize("blocks_read", [0, 200])
-async def test_list_follows_a_reorganisation(blocks_read, monkeypatch):
-    monkeypatch.setattr(batch_groups, "BLOCKS_READ_MAX", blocks_read)
+async def test_list_follows_a_reorganisation():
     group, parts = split_batch(2)
     async with serve() as served:
         node, rival = served.node, ChainBuilder(served.node.genesis)

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.block import SealedHeader
@@ -20,6 +21,7 @@ from ....consensus.params import Genesis
 from ....consensus.state import StateView
 from ...chain.active_chain import ChainState
 from ...image_store.operator_hidden import HiddenStatements
+from ...index.block_index import IndexIncomplete
 from ...index.catalogue import Catalogue
 from ...index.chain_index import ChainReader
 from ...index.errors import RowDamaged
@@ -29,10 +31,25 @@ from ...proofs.batch_cache import BatchCache
 from ...proofs.file_serving_status import FileStates
 from ...proofs.revocation_status import RevocationReader
 from .batched_store_reads import GroupedReads
+from .error_responses import try_again
 from .hidden_text import HiddenText, HiddenTextIndex
-from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
+from .lanes import LANE, Lane
+from .limits import (
+    BLOCK_COUNTS_KEPT,
+    INDEX_RETRY_SECONDS,
+    INDEX_WAIT_SECONDS,
+    READER_THREADS,
+    TRANSFER_THREADS,
+)
 
 T = TypeVar("T")
+
+_READER_THREADS: Final = {
+    Lane.VISITORS: READER_THREADS,
+    Lane.AUTHORS: READER_THREADS,
+    Lane.STATUS: 1,
+    Lane.UPKEEP: 1,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -172,7 +189,7 @@ class ChainSnapshot:
 
 
 class SnapshotReader:
-    """Runs the API's chain reads and other blocking work in thread pools."""
+    """Runs the API's chain reads and other blocking work in thread pools. Each `Lane` has its own."""
 
     def __init__(self, chain: ChainState, hidden: HiddenStatements | None = None) -> None:
         self._chain = chain
@@ -180,13 +197,18 @@ class SnapshotReader:
         self._hidden_text = HiddenTextIndex()
         self._counts = CountsCache()
         self.batches = BatchCache()
-        self._commitments = WatermarkIndex()
         self._hashes = HashIndex()
         self._files = FileStates()
-        self.catalogue = Catalogue()
+        self.catalogue = chain.catalogue
         self._proposals = TipCache()
-        self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
-        self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
+        self._readers = {
+            lane: ThreadPoolExecutor(threads, thread_name_prefix=f"api-read-{lane}")
+            for lane, threads in _READER_THREADS.items()
+        }
+        self._transfers = {
+            lane: ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix=f"api-transfer-{lane}")
+            for lane in Lane
+        }
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
         self._fast_reads = GroupedReads(self._quick, self._run_fast_batch)
         self._tip = chain.tree.tip
@@ -196,12 +218,22 @@ class SnapshotReader:
         """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
 
         `compute` must not decode data from the client, because any `DecodeError` is reported as damage to the
-        node's database (`RowDamaged`).
+        node's database (`RowDamaged`). If it needs blocks that are not indexed yet, it is called again until they
+        are, and occupies no thread in between.
+
+        Raises:
+            ApiProblem: 503 `indexing`, if that takes too long.
         """
-        try:
-            return await self.run(lambda: self._compute(compute))
-        except DecodeError as error:
-            raise RowDamaged("a row of the store", error.diagnostics()) from error
+        deadline = time.monotonic() + INDEX_WAIT_SECONDS
+        while True:
+            try:
+                return await self.run(lambda: self._compute(compute))
+            except DecodeError as error:
+                raise RowDamaged("a row of the store", error.diagnostics()) from error
+            except IndexIncomplete as error:
+                if time.monotonic() >= deadline:
+                    raise try_again(error.code, error.message) from error
+            await asyncio.sleep(INDEX_RETRY_SECONDS)
 
     async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:
         """Run the query `compute` on a snapshot of the chain, expecting it to read only a few database rows.
@@ -221,14 +253,14 @@ class SnapshotReader:
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run a blocking function, such as one that reads files, in the API's thread pool, and return its result."""
-        return await asyncio.get_running_loop().run_in_executor(self._executor, work)
+        return await asyncio.get_running_loop().run_in_executor(self._readers[LANE.get()], work)
 
     async def transfer(self, work: Callable[[], T]) -> T:
         """Run `work`, which stores or fetches image files, and return its result.
 
         It runs in a separate thread pool, so that a slow S3 bucket does not delay chain reads.
         """
-        return await asyncio.get_running_loop().run_in_executor(self._transfers, work)
+        return await asyncio.get_running_loop().run_in_executor(self._transfers[LANE.get()], work)
 
     def _compute(self, compute: Callable[[ChainSnapshot], T]) -> T:
         with self._snapshot(is_quick=False) as snapshot:
@@ -258,7 +290,7 @@ class SnapshotReader:
                 tip=tip,
                 counts=self._counts,
                 batches=self.batches,
-                commitments=self._commitments,
+                commitments=self.catalogue,
                 hashes=self._hashes,
                 files=self._files,
                 catalogue=self.catalogue,
@@ -271,8 +303,9 @@ class SnapshotReader:
     def close(self) -> None:
         """Wait for running reads to finish, and stop the threads."""
         self._quick.shutdown()
-        self._transfers.shutdown(cancel_futures=True)
-        self._executor.shutdown()
+        for lane in Lane:
+            self._transfers[lane].shutdown(cancel_futures=True)
+            self._readers[lane].shutdown()
 
 
 def _run_fast(compute: Callable[[ChainSnapshot], object], snapshot: ChainSnapshot) -> object:

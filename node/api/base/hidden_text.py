@@ -76,8 +76,10 @@ class _Hidden:
     """The ids under rules 1 and 2 of the module's docstring."""
     places: frozenset[Place] = frozenset()
     """Where those statements are on the chain."""
+    absent: frozenset[bytes] = frozenset()
+    """The ids of those statements, and of the batches in `erased`, that are not on the chain."""
     affected: frozenset[bytes] = frozenset()
-    """Those ids, and the ids of the stages that may be hidden with them."""
+    """The ids in `statements`, and those of the stages that may be hidden with them."""
     reasons: frozenset[tuple[bytes, Retract]] = frozenset()
     """The withdrawals that the operator has hidden, with their authors. Provenance knows them only in this form."""
     is_in_use: dict[bytes, bool] = field(default_factory=dict)
@@ -94,6 +96,10 @@ class HiddenText:
     def by_operator(self) -> frozenset[bytes]:
         """The ids of the statements that the operator has hidden."""
         return self._hidden.by_operator
+
+    def hidden_ids(self) -> list[bytes]:
+        """Return the ids of the batches and stages whose text is hidden, apart from measurements."""
+        return list(filter(self._hides_directly, self._hidden.affected))
 
     def hides(self, statement: bytes) -> bool:
         """Return whether the text of the batch or stage with this id is hidden."""
@@ -199,14 +205,19 @@ class HiddenText:
 
     def _is_in_use(self, stage: bytes) -> bool:
         """Return whether a batch that is shown names this stage, or one that was made from it."""
-        chain, waiting, seen = self._chain, [stage], set[Place]()
+        chain, seen = self._chain, {stage}
+        # The search is depth-first and lazy, because a stage may be an input of every round of a producer.
+        waiting = [iter([stage])]
         while waiting:
-            used = waiting.pop()
-            if not self._hidden.places.issuperset(chain.naming(used, Kind.IMAGE_BATCH)):
+            used = next(waiting[-1], None)
+            if used is None:
+                waiting.pop()
+            elif not self._hidden.places.issuperset(chain.naming(used, Kind.IMAGE_BATCH)):
                 return True
-            later = set(chain.naming(used, Kind.STAGE)) - seen
-            seen |= later
-            waiting += (chain.header_at(place)[0] for place in sorted(later))
+            else:
+                seen.add(used)
+                later = (chain.header_at(place)[0] for place in chain.naming(used, Kind.STAGE))
+                waiting.append(item for item in later if item not in seen)
         return False
 
     def _measures_hidden(self, statement: bytes, stage: Stage) -> bool:
@@ -234,8 +245,24 @@ class HiddenTextIndex:
         """Return the rule for one snapshot. `by_operator` has the ids of the statements that the operator has hidden."""
         with self._lock:
             if (self._tip, self._hidden.by_operator) != (chain.tip_hash(), by_operator):
-                self._hidden, self._tip = self._read(chain, by_operator), chain.tip_hash()
+                is_valid = self._hidden.by_operator == by_operator and self._is_only_longer(chain)
+                self._hidden = self._extended() if is_valid else self._read(chain, by_operator)
+                self._tip = chain.tip_hash()
             return HiddenText(chain, self._hidden)
+
+    def _is_only_longer(self, chain: ChainReader) -> bool:
+        """Return whether `chain` continues the last one, with no new erasure and no hidden statement newly mined."""
+        last = chain.sealed_header(self._tip) if self._tip else None
+        if last is None or chain.block_hash(last.height) != last.hash:
+            return False
+        return not chain.erasures_since(self._erasures_read) and not any(
+            map(chain.place_of, self._hidden.absent)
+        )
+
+    def _extended(self) -> _Hidden:
+        """Return what is hidden on a longer chain. New blocks can put a stage to use, but cannot end its use."""
+        in_use = (stage for stage, is_used in self._hidden.is_in_use.copy().items() if is_used)
+        return replace(self._hidden, is_in_use=dict.fromkeys(in_use, True))
 
     def _read(self, chain: ChainReader, by_operator: frozenset[bytes]) -> _Hidden:
         for request in chain.erasures_since(self._erasures_read):
@@ -244,11 +271,13 @@ class HiddenTextIndex:
             self._erasures_read += 1
         statements = by_operator | {batch for batch in self._erased if self._is_all_erased(chain, batch)}
         batches = filter(None, (self._batch(chain, statement) for statement in statements))
+        places = {item: chain.place_of(item) for item in (*statements, *self._erased)}
         return _Hidden(
             by_operator=by_operator,
             erased=dict(self._erased),
             statements=statements,
-            places=frozenset(filter(None, map(chain.place_of, statements))),
+            places=frozenset(filter(None, map(places.get, statements))),
+            absent=frozenset(item for item, place in places.items() if place is None),
             affected=statements.union(*(batch.sources for batch in batches)),
             reasons=_withdrawals_among(chain, [item for item in by_operator if item not in self._batches]),
         )

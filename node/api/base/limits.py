@@ -12,7 +12,14 @@ from ...settings.config import UPLOADED_IMAGES_MIB
 from ...wire.limits import MAX_HTTP_BODY_BYTES
 
 READER_THREADS: Final = 4
-"""Number of threads in which the API reads the store, so that disk access does not block the event loop."""
+"""Number of threads in which the API reads the store, so that disk access does not block the event loop.
+
+Visitors have this many, and so have authors.
+"""
+
+INDEX_WAIT_SECONDS: Final = 20.0
+"""How long a request waits for blocks that are not indexed yet. It is less than a client waits for its answer."""
+INDEX_RETRY_SECONDS: Final = 0.5
 
 BLOCKS_PER_PAGE: Final = 20
 BLOCKS_PER_PAGE_MAX: Final = 200
@@ -96,7 +103,7 @@ BLOCK_COUNTS_KEPT: Final = 4_096
 """Maximum number of blocks whose statement, image and byte counts are cached for block listings."""
 
 REQUESTS_MAX: Final = 256
-"""Maximum number of requests handled at one time, excluding event streams. Further requests get 503."""
+"""Maximum number of requests handled at one time in each lane, excluding event streams. Further requests get 503."""
 
 CONNECTIONS_MAX: Final = 1_024
 """Default limit on the number of open HTTP connections.

@@ -65,4 +65,6 @@ async def get_batch_ids(request: web.Request) -> web.Response:
         if found.hex().startswith(prefix)
     }
     ids = await context.reader.view(lambda snapshot: batch_ids(snapshot, prefix)) or sorted(waiting)
-    return web.json_response({"ids": [found.hex() for found in ids[:IDS_FOUND_MAX]]})
+    return web.json_response(
+        {"ids": [found.hex() for found in ids[:IDS_FOUND_MAX]], "truncated": len(ids) > IDS_FOUND_MAX}
+    )

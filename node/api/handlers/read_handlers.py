@@ -259,8 +259,9 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
         and item.header.batch is not None
         and item.header.batch.records_root == root
     ]
-    ids = list(dict.fromkeys([*sealed, *waiting]))[:BATCHES_BY_ROOT_MAX]
-    return web.json_response({"ids": [item.hex() for item in ids]})
+    ids = list(dict.fromkeys([*sealed, *waiting]))
+    listed = [item.hex() for item in ids[:BATCHES_BY_ROOT_MAX]]
+    return web.json_response({"ids": listed, "truncated": len(ids) > len(listed)})
 
 
 async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -31,6 +32,7 @@ from ..base.chain_snapshot import ChainSnapshot, SnapshotReader, TipCache
 from ..base.error_responses import STATEMENT_NOT_FOUND, ApiProblem
 from ..base.events import Subscription
 from ..base.image_file_storage import ImageFileStore
+from ..base.lanes import Lane
 from ..base.limits import (
     CONNECTIONS_MAX,
     IDLE_SECONDS,
@@ -114,6 +116,8 @@ class ApiConfig:
     The checkpoint chain is the series of signed checkpoints that leads from the network's first
     administrators to the present ones. If None, it is rebuilt from the blocks after every start.
     """
+    catalogue: Path | None = None
+    """Path of the database in which the node indexes batches and stages. If None, it is built after every start."""
     idle_seconds: float = IDLE_SECONDS
     read_body_seconds: float = READ_BODY_SECONDS
     requests_max: int = REQUESTS_MAX
@@ -132,6 +136,8 @@ class Load:
     """Number of `POST /v1/images` requests in progress."""
     asking: set[web.RequestHandler] = field(default_factory=set)
     """The connections that have a request in progress."""
+    by_lane: Counter[Lane] = field(default_factory=Counter)
+    """How many of `requests` each lane has."""
 
     @contextmanager
     def taking(self, statements: int) -> Iterator[None]:

@@ -7,7 +7,7 @@ training a model.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
@@ -21,7 +21,6 @@ from ....consensus.withhold_or_erase_requests import FileState
 from ...index.chain_index import Place, RecordPlace
 from ...proofs.batch_cache import CachedBatch
 from ...proofs.revocation_status import RevocationReader
-from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, batch_not_found, not_found
 from ..base.image_file_storage import ImageFileStore
@@ -35,7 +34,8 @@ STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
 They are image batches and each kind of step in making images, such as training.
 """
 
-_ID_BYTES = 32
+_STEP_OF = {0: Kind.IMAGE_BATCH.label, **{item.value: item.label for item in StageType}}
+_TYPES = {step: number for number, step in _STEP_OF.items()}
 Entry: TypeAlias = tuple[bytes, StageEntry]
 
 
@@ -53,14 +53,10 @@ class StageFilter:
     def admits(self, entry: StageEntry) -> bool:
         """Return whether an image batch or production step has the wanted type, author and block height."""
         return (
-            self.step in {None, _step(entry)}
+            self.step in {None, _STEP_OF[entry.stage_type]}
             and self.author in {None, entry.author}
             and (self.before is None or entry.height < self.before)
         )
-
-
-def _step(entry: StageEntry) -> str:
-    return Kind.IMAGE_BATCH.label if entry.kind is Kind.IMAGE_BATCH else StageType(entry.stage_type).label
 
 
 def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
@@ -68,15 +64,22 @@ def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
 
     The page may exceed `wanted.limit`, because it never ends in the middle of a block.
     """
-    entries, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
+    entries, has_more = snapshot.catalogue.whole_blocks(
+        snapshot,
+        None if wanted.step is None else _TYPES[wanted.step],
+        wanted.author,
+        before=snapshot.height + 1 if wanted.before is None else min(wanted.before, snapshot.height + 1),
+        limit=wanted.limit,
+    )
     standings = RevocationReader(snapshot.chain, snapshot.state)
     items = []
-    for statement_id, entry in entries:
+    for entry in sorted(entries, key=lambda item: (-item.height, item.id)):
+        statement_id = entry.id
         place = snapshot.chain.place_of(statement_id)
         statement = None if place is None else snapshot.chain.statement_at(place)
         view: JsonObject = {
             "id": statement_id.hex(),
-            "step": _step(entry),
+            "step": _STEP_OF[entry.stage_type],
             "author": entry.author.hex(),
             "height": entry.height,
             "time_ms": snapshot.header_at(entry.height).header.time_ms,
@@ -89,41 +92,8 @@ def stages_view(snapshot: ChainSnapshot, wanted: StageFilter) -> JsonObject:
         elif statement is not None and isinstance(payload := statement.decode_payload(), Stage):
             view["stage"] = stage_view(snapshot.text.stage(statement_id, payload))
         items.append(view)
-    next_before = None if are_all else entries[-1][1].height
+    next_before = entries[-1].height if has_more else None
     return {"stages": items, "next_before": next_before, "height": snapshot.height}
-
-
-def _entries(snapshot: ChainSnapshot, wanted: StageFilter) -> Iterator[Entry]:
-    """Yield the image batches and production steps (such as training) that match `wanted`, in no particular order."""
-    for key, value in snapshot.chain.reader.scan(Table.STAGES):
-        if len(key) == _ID_BYTES and wanted.admits(entry := StageEntry.decode(value)):
-            yield key, entry
-
-
-def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
-    """Return the `limit` entries from the newest blocks, and whether these are all of `entries`.
-
-    Entries of one block are never separated, so the result may exceed `limit`. Older entries are discarded
-    during the scan, so that memory stays bounded.
-    """
-    kept: list[Entry] = []
-    room, are_all = 4 * limit, True
-    for entry in entries:
-        kept.append(entry)
-        if len(kept) > room:
-            kept, left_out = _cut(kept, limit)
-            room, are_all = 2 * len(kept) + 4 * limit, are_all and not left_out
-    kept, left_out = _cut(kept, limit)
-    return kept, are_all and not left_out
-
-
-def _cut(entries: list[Entry], limit: int) -> tuple[list[Entry], bool]:
-    entries.sort(key=lambda item: (-item[1].height, item[0]))
-    if len(entries) <= limit:
-        return entries, False
-    last = entries[limit - 1][1].height
-    kept = [item for item in entries if item[1].height >= last]
-    return kept, len(kept) < len(entries)
 
 
 def batch_images_view(

@@ -33,13 +33,14 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
     if first is None:
         first = 0 if in_force is None else in_force["height"]
     administrators = snapshot.state.administrators()
-    rows = snapshot.chain.reader.scan(
+    votes = snapshot.chain.reader.scan(
         Table.PARAMETERS,
         start=ENDORSEMENTS_PREFIX + first.to_bytes(8, "big"),
         stop=prefix_stop(ENDORSEMENTS_PREFIX),
         reverse=True,
-        limit=ENDORSED_BLOCKS_MAX,
+        limit=ENDORSED_BLOCKS_MAX + 1,
     )
+    rows = list(votes)
     return {
         "height": snapshot.height,
         "quorum": snapshot.quorum,
@@ -55,8 +56,9 @@ def checkpoints_view(snapshot: ChainSnapshot, first: int | None = None, at: Sequ
                     value[start : start + HASH_BYTES].hex() for start in range(0, len(value), HASH_BYTES)
                 ],
             }
-            for key, value in rows
+            for key, value in rows[:ENDORSED_BLOCKS_MAX]
         ],
+        "truncated": len(rows) > ENDORSED_BLOCKS_MAX,
         "chain": [
             {"height": height, "hash": snapshot.header_at(height).hash.hex()}
             for height in at

@@ -19,7 +19,8 @@ from ....media.dataset.built_in_models import facts_of
 from ...image_store.label_status import is_any_withdrawn
 from ...image_store.s3_bucket import StorageUnavailable
 from ...index.batch_groups import PREFIX_DIGITS_MIN
-from ...index.catalogue import DataSetEntry, PublishedPart
+from ...index.block_index import IndexIncomplete
+from ...index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
 from ...proofs.key_names import names_of
 from ...proofs.related_statements import RelatedStatements
 from ...store.schema import Table
@@ -52,12 +53,14 @@ def data_sets_view(
 ) -> JsonObject:
     """Return the JSON for a page of data sets, newest first."""
     names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
-    found, total = find_data_sets(snapshot, names, replace(query, limit=query.limit + 1))
-    shown = found[: query.limit]
+    found = find_data_sets(snapshot, names, replace(query, limit=query.limit + 1))
+    shown = found.entries[: query.limit]
+    has_next = len(found.entries) > len(shown) and not found.is_partial
     return {
         "data_sets": [reader.view(entry, names) for entry in shown],
-        "total": total,
-        "next_before": shown[-1].number if len(found) > len(shown) else None,
+        "total": found.total,
+        "next_before": shown[-1].number if has_next else None,
+        "truncated": found.is_partial,
         "height": snapshot.height,
     }
 
@@ -72,16 +75,15 @@ def featured_view(
     names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
 
     def choose() -> JsonObject:
-        found, total = find_data_sets(snapshot, names, DataSetQuery(limit=FEATURED_TRIED_MAX))
-        return {"entries": list(islice(filter(reader.is_usable, found), limit)), "total": total}
+        found = find_data_sets(snapshot, names, DataSetQuery(limit=FEATURED_TRIED_MAX))
+        return {"entries": list(islice(filter(reader.is_usable, found.entries), limit)), "total": found.total}
 
-    choice = chosen.get(snapshot.version, choose)
+    # A choice from a partial list is not used again, because making it has changed the count.
+    choice = chosen.get((snapshot.version, snapshot.catalogue.partial_answers), choose)
     return {"data_sets": [reader.view(entry, names) for entry in choice["entries"]], "total": choice["total"]}
 
 
-def find_data_sets(
-    snapshot: ChainSnapshot, names: Mapping[bytes, str], query: DataSetQuery
-) -> tuple[list[DataSetEntry], int]:
+def find_data_sets(snapshot: ChainSnapshot, names: Mapping[bytes, str], query: DataSetQuery) -> FoundDataSets:
     """Return the data sets that match without their hidden text, and how many match in all."""
     return snapshot.catalogue.data_sets(
         snapshot, query.words, names, before=query.before, limit=query.limit, text=snapshot.text
@@ -94,16 +96,19 @@ def batch_title(snapshot: ChainSnapshot, header: BatchHeader, parts: Iterable[by
 
 
 def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
-    """Return the ids of the chain's batches, parts and complete groups that start with these lower-case digits."""
+    """Return the ids of the chain's batches, parts and complete groups that start with these lower-case digits.
+
+    There is at most one more than `IDS_FOUND_MAX`. Raises IndexIncomplete.
+    """
     start = bytes.fromhex(prefix.ljust(_DIGITS, "0"))
     statements = [
         key
-        for key, _ in snapshot.chain.reader.scan(Table.STATEMENTS, start=start, limit=IDS_FOUND_MAX)
+        for key, _ in snapshot.chain.reader.scan(Table.STATEMENTS, start=start, limit=IDS_FOUND_MAX + 1)
         if key.hex().startswith(prefix)
         and (entry := snapshot.state.stage(key)) is not None
         and entry.kind is Kind.IMAGE_BATCH
     ]
-    return [*statements, *snapshot.catalogue.groups_starting(snapshot.chain, prefix)][:IDS_FOUND_MAX]
+    return [*statements, *snapshot.catalogue.groups_starting(snapshot.chain, prefix)][: IDS_FOUND_MAX + 1]
 
 
 def common_size(headers: Iterable[BatchHeader]) -> JsonObject:
@@ -153,7 +158,9 @@ class DataSetReader:
 
     def _short_id(self, batch: bytes) -> str:
         starts = (batch.hex()[:digits] for digits in range(PREFIX_DIGITS_MIN, _DIGITS, 4))
-        return next((start for start in starts if batch_ids(self._snapshot, start) == [batch]), batch.hex())
+        with suppress(IndexIncomplete):  # until then, nobody knows which start is unique
+            return next((item for item in starts if batch_ids(self._snapshot, item) == [batch]), batch.hex())
+        return batch.hex()
 
     def _status(self, parts: Sequence[PublishedPart]) -> JsonObject:
         """As in `fetch`, a batch is withdrawn only if all its parts are."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
-
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import ViewGrant
 from ..base.chain_snapshot import ChainSnapshot
@@ -24,8 +22,8 @@ def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     entry = snapshot.state.stage(batch)
     if entry is None or entry.kind is not Kind.IMAGE_BATCH:
         raise batch_not_found(batch)
-    grants = []
-    for place in deque(snapshot.chain.naming(batch, Kind.VIEW_GRANT), maxlen=GRANTS_MAX):
+    grants, places = [], list(snapshot.chain.naming(batch, Kind.VIEW_GRANT))
+    for place in places[-GRANTS_MAX:]:
         statement = snapshot.chain.statement_at(place)
         payload = None if statement is None else statement.decode_payload()
         if statement is not None and isinstance(payload, ViewGrant):
@@ -39,4 +37,9 @@ def grants_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
                     "wrapped_key": payload.wrapped_key.hex(),
                 }
             )
-    return {"batch": batch.hex(), "grants": grants, "height": snapshot.height}
+    return {
+        "batch": batch.hex(),
+        "grants": grants,
+        "truncated": len(places) > GRANTS_MAX,
+        "height": snapshot.height,
+    }

@@ -228,6 +228,7 @@ def _revocation_fields(
             for place, statement in attested
             if statement.author != batch.author
         ],
+        "attestations_truncated": mentions.was_cut(batch.id),
         "attested_by_own_author": any(statement.author == batch.author for _, statement in attested),
         "reasons": reasons_view(
             snapshot.revocations().of_record(at) or (),

@@ -45,6 +45,7 @@ def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
     """
     waiting, measurements = deque([start]), deque[bytes]()
     steps: dict[bytes, JsonObject] = {}
+    related = RelatedStatements(snapshot.chain)
     while (waiting or measurements) and len(steps) < TRAIL_STEPS_MAX:
         wanted = (waiting or measurements).popleft()
         if wanted in steps:
@@ -58,7 +59,7 @@ def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
         steps[wanted] = step
         waiting.extend(inputs)
         if step["step"] == StageType.TRAINING.label:
-            measurements.extend(_measurements_of(snapshot, stored[1]))
+            measurements.extend(_measurements_of(related, stored[1]))
     ranked = sorted(steps.values(), key=lambda step: (ORDER.index(step["step"]), step["height"]))
     reasons = snapshot.revocations().of_statement(start)
     return {
@@ -66,7 +67,7 @@ def provenance_view(snapshot: ChainSnapshot, start: bytes) -> JsonObject:
         "result": result_of(reasons).value,
         "reasons": reasons_view(reasons),
         "steps": ranked,
-        "truncated": bool(waiting or measurements),
+        "truncated": bool(waiting or measurements) or any(map(related.was_cut, steps)),
     }
 
 
@@ -107,10 +108,10 @@ def _step(
     return {**common, "step": payload.stage_type.label, **stage_view(payload)}, payload.inputs
 
 
-def _measurements_of(snapshot: ChainSnapshot, model: Statement) -> tuple[bytes, ...]:
+def _measurements_of(related: RelatedStatements, model: Statement) -> tuple[bytes, ...]:
     """Return the ids of the statements that evaluate a generator model, such as its image quality or privacy.
 
     Statements signed by the model's own author come first.
     """
-    own, others = RelatedStatements(snapshot.chain).measurements(model.id, model.author)
+    own, others = related.measurements(model.id, model.author)
     return tuple(statement.id for _, statement in (*own, *others))

@@ -87,11 +87,19 @@ class DataSetPage:
     """How many data sets match, on all pages together."""
     next_before: int | None
     """Pass this as `before` to get the next page. It is None on the last one."""
+    truncated: bool = False
+    """Whether data sets may be missing from the page and from `total`, because the node is still indexing its chain."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the page as `facechain list --json` prints it."""
         entries = [entry.to_json() for entry in self.data_sets]
-        return {"data_sets": entries, "total": self.total, "next_before": self.next_before, "checked": False}
+        return {
+            "data_sets": entries,
+            "total": self.total,
+            "next_before": self.next_before,
+            "truncated": self.truncated,
+            "checked": False,
+        }
 
 
 async def list_data_sets(client: NodeApi, words: str, *, before: int | None, limit: int) -> DataSetPage:
@@ -105,4 +113,5 @@ async def list_data_sets(client: NodeApi, words: str, *, before: int | None, lim
         data_sets=tuple(ListedDataSet.of(item, link) for item in page.objects("data_sets")),
         total=page.number("total"),
         next_before=page.optional_number("next_before"),
+        truncated=not page.is_null("truncated") and page.flag("truncated"),
     )

@@ -192,13 +192,16 @@ def test_nobody_else_can_withdraw() -> None:
         assert raised.value.code == "unauthorized-author"
 
 
-def test_a_search_of_measurements_opens_so_many_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_attestations_beyond_the_blocks_that_are_opened_count_as_cut(monkeypatch: pytest.MonkeyPatch) -> None:
     assert BLOCKS_OPENED_MAX >= MAX_STATEMENTS
-    monkeypatch.setattr(
-        "facechain.node.proofs.related_statements.BLOCKS_OPENED_MAX", 3
-    )  # the first holds the filter stage
-    registered = registered_among_strangers()
-    for key in (*STRANGERS[:2], SUBMITTER):
-        registered.mine(measure(registered, key, 1, "said"))
-    told = {fact.author for fact in story(registered).of_type(StageType.PRIVACY)}
-    assert told == {key.public for key in STRANGERS[:2]}
+    monkeypatch.setattr("facechain.node.proofs.related_statements.BLOCKS_OPENED_MAX", 2)
+    registered, answers = registered_among_strangers(), []
+    for key in STRANGERS[:3]:
+        registered.mine([attest(registered, key), *measure(registered, key, 1, "said")])
+        with registered.chain.snapshot() as chain:
+            related = RelatedStatements(chain)
+            found = related.attestations(registered.batch, RECORD, pixels(registered))
+            answers.append((len(found), related.was_cut(registered.batch.id)))
+    assert answers == [(1, False), (2, False), (2, True)]
+    measuring = {fact.author for fact in story(registered).of_type(StageType.PRIVACY)}
+    assert measuring == {key.public for key in STRANGERS[:3]}

@@ -1,0 +1,37 @@
+"""Keeps the kinds of work on an API server apart, so that none waits behind another.
+
+Each lane has its own threads and its own limit on requests. The middleware chooses the lane of a request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from enum import StrEnum
+from typing import Final
+
+
+class Lane(StrEnum):
+    """For whom the server is working."""
+
+    VISITORS = "visitors"
+    AUTHORS = "authors"
+    """API requests with a token that may submit, reads included, since submitting needs those too."""
+    STATUS = "status"
+    """The health check and the status, which take almost no work."""
+    UPKEEP = "upkeep"
+    """The indexing of blocks in the background."""
+
+
+LANE: Final[ContextVar[Lane]] = ContextVar("lane", default=Lane.VISITORS)
+
+
+@contextmanager
+def in_lane(lane: Lane) -> Iterator[None]:
+    """Do the current task's work in `lane` for the duration of the `with` block."""
+    before = LANE.set(lane)
+    try:
+        yield
+    finally:
+        LANE.reset(before)

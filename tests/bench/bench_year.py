@@ -1,0 +1,203 @@
+"""The processor time of every GET route, page and command after 100 rounds of a producer and after a year of them.
+
+The chains are built in FOLDER by `year_chain.py`, unless they are there already. Each gets a real mining node. A figure
+is the least of several tries, each after a new block, and that of a command is the sum of its own and the node's. The
+last lines have what costs more than twice as much after a year, the first requests after a start, and how long the
+health check, the status and a submission wait while 32 visitors ask for pages. It needs Linux.
+
+Run: PYTHONPATH=tests python tests/bench/bench_year.py FOLDER [ROUNDS]
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import resource
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import aiohttp
+from year_chain import PRODUCE, build
+
+from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Cancel
+from facechain.consensus.statement import sign_statement
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.maintenance.open_store import ReadOnlyStore
+from facechain.node.settings.data_dir import DataDir
+from support.chain import ADMIN
+from support.deadline import wait_until
+from support.every_route import NOT_FOUND, every_get
+from support.node_processes import NodeProcess
+
+FEW: Final = 100
+YEAR: Final = 52_000
+TRIES: Final = 3
+VISITORS: Final = 32
+LOAD_SECONDS: Final = 8.0
+FIRST: Final = ("/", "/v1/datasets", "/v1/stages", "/image/{hash}", "/v1/evidence/{hash}?version=2")
+"""Each of these is the first request after a start of its own."""
+
+_OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class Node(NodeProcess):
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder, folder / "genesis.json", "--mine", "--mining-key", "miner")
+
+    def ask(self, path: str, body: bytes | None = None) -> tuple[int, bytes]:
+        token = (self.data_dir / "api-token").read_text().strip()
+        headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream"}
+        request = urllib.request.Request(self.api + path, body, headers if body else {})
+        try:
+            with _OPENER.open(request, timeout=120) as answer:
+                return answer.status, answer.read()
+        except urllib.error.HTTPError as error:
+            return error.code, error.read()
+
+    def json(self, path: str) -> Any:
+        return json.loads(self.ask(path)[1])
+
+    def cpu_ms(self) -> float:
+        return time.clock_gettime(~self.pid << 3 | 2) * 1e3  # the id of another process's clock on Linux
+
+    def note(self) -> bytes:
+        """Return the administrator's next statement, encoded."""
+        sequence = self.json(f"/v1/accounts/{ADMIN.public.hex()}")["next_sequence_with_mempool"]
+        network, now_ms = bytes.fromhex(self.json("/v1/status")["network_id"]), time.time_ns() // 1_000_000
+        fields: dict[str, Any] = {"kind": Kind.CANCEL, "sequence": sequence, "claimed_time_ms": now_ms}
+        return sign_statement(ADMIN, network, payload=Cancel(note=""), **fields).encode()
+
+    def new_block(self) -> None:
+        height = self.json("/healthz")["height"]
+        assert self.ask("/v1/statements", self.note())[0] == 202
+        wait_until(lambda: self.json("/healthz")["height"] > height, seconds=60, what="a block")
+
+    def wait_for_index(self) -> None:
+        while self.ask(f"/v1/batch-ids?prefix={'0' * 12}")[0] != 200:
+            pass
+
+    def cost_ms(self, work: Callable[[], object]) -> float:
+        costs = []
+        for _ in range(TRIES):
+            self.new_block()
+            before = self.cpu_ms() + _children_ms()
+            work()
+            costs.append(self.cpu_ms() + _children_ms() - before)
+        return round(min(costs), 1)
+
+    def run(self, *words: str) -> str:
+        environment = clean_environment() | {
+            "FACECHAIN_API": self.api,
+            "FACECHAIN_DATA_DIR": str(self.data_dir),
+        }
+        done = subprocess.run(
+            facechain_command(*words), env=environment, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0 or words[0] == "doctor", done.stdout + done.stderr
+        return done.stdout
+
+
+def _children_ms() -> float:
+    used = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (used.ru_utime + used.ru_stime) * 1e3
+
+
+def route_costs(node: Node, paths: dict[str, str]) -> dict[str, float]:
+    def ask(name: str) -> None:
+        status, body = node.ask(paths[name])
+        assert status == 200 or name in NOT_FOUND, (name, status, body[:300])
+
+    return {name: node.cost_ms(partial(ask, name)) for name in paths}
+
+
+def command_costs(node: Node) -> dict[str, float]:
+    with tempfile.TemporaryDirectory() as scratch:
+        folders = (f"{scratch}/{number}" for number in range(100))
+        costs = {"produce": node.cost_ms(lambda: node.run(*PRODUCE, "--wait", "1", "--out", next(folders)))}
+        link = node.json("/v1/datasets")["data_sets"][0]["link"]
+        costs["fetch"] = node.cost_ms(lambda: node.run("fetch", link, "--out", next(folders)))
+        costs["audit"] = node.cost_ms(lambda: node.run("audit", f"{scratch}/0"))
+    return costs | {name: node.cost_ms(partial(node.run, name)) for name in ("list", "doctor")}
+
+
+def first_request(folder: Path, path: str, *, is_indexed: bool = True) -> dict[str, Any]:
+    """Start a node, and measure its first request. Without its index, it is as an earlier release left it."""
+    if not is_indexed:
+        for file in folder.glob(f"store/{DataDir(root=folder).catalogue.name}*"):
+            file.unlink()
+    with Node(folder) as node:
+        before, started = node.cpu_ms(), time.monotonic()
+        assert node.ask(path)[0] == 200, path
+        found = {
+            "cpu_ms": round(node.cpu_ms() - before),
+            "wall_ms": round((time.monotonic() - started) * 1e3),
+        }
+        if not is_indexed:
+            node.wait_for_index()
+            found["indexing_cpu_ms"] = round(node.cpu_ms() - before)
+        node.end()
+    return found
+
+
+async def waits_under_load(node: Node, pages: list[str]) -> dict[str, int]:
+    """Return the longest wall time of the requests that must not wait, in milliseconds."""
+    end, longest = time.monotonic() + LOAD_SECONDS, dict[str, int]()
+
+    async def visit(session: aiohttp.ClientSession, path: str) -> None:
+        while time.monotonic() < end:
+            async with session.get(node.api + path, raise_for_status=True) as answer:
+                await answer.read()
+
+    def probe(notes: list[bytes]) -> None:
+        while time.monotonic() < end:
+            for path, body in (("/healthz", None), ("/v1/status", None), ("/v1/statements", notes[0])):
+                started = time.monotonic()
+                assert node.ask(path, body)[0] < 300
+                longest[path] = max(longest.get(path, 0), round((time.monotonic() - started) * 1e3))
+
+    async with aiohttp.ClientSession() as session:
+        visits = (visit(session, pages[number % len(pages)]) for number in range(VISITORS))
+        await asyncio.gather(asyncio.to_thread(probe, [node.note()]), *visits)
+    return longest
+
+
+def report(**figures: Any) -> None:
+    print(json.dumps({"bench": "year", **figures}), flush=True)
+
+
+def main(root: Path, many: int) -> None:
+    costs = {}
+    for rounds in (FEW, many):
+        folder = root / str(rounds)
+        if not (folder / "genesis.json").exists():
+            build(folder, rounds)
+        with ReadOnlyStore.open(folder / "store") as store, store.read() as reader:
+            paths = every_get(ChainReader(reader), rounds // 2)
+        report(rounds=rounds, first_without_index=first_request(folder, "/", is_indexed=False))
+        with Node(folder) as node:
+            costs[rounds] = route_costs(node, paths) | command_costs(node)
+            report(rounds=rounds, cpu_ms=costs[rounds])
+            if rounds == many:
+                pages = [paths[name] for name in ("/image/{hash}", "/datasets", "/model/{id}", "/v1/stages")]
+                report(rounds=rounds, longest_wait_ms=asyncio.run(waits_under_load(node, pages)))
+            node.end()
+    report(
+        over_twice={
+            name: [few, costs[many][name]] for name, few in costs[FEW].items() if costs[many][name] > 2 * few
+        }
+    )
+    report(rounds=many, first_request={name: first_request(folder, paths[name]) for name in FIRST})
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), int(sys.argv[2]) if len(sys.argv) > 2 else YEAR)
