@@ -20,6 +20,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "equal `targets_hash` would undo the same withdrawals.",
     "get_account_statements": "`pending_rotation` is the key to which a statement in the mempool moves this key's roles.",
     "get_checkpoints": "Lists up to 200 blocks, down to the checkpoint in force or to the height `first`. "
+    "`truncated` says whether there are more. "
     "`registrations` has the heights of those of the last 256 blocks that register images and are not final.",
     "get_upgrade": "`requests` are those made since the last decision.",
     "get_blocks": _NEXT_PAGE,
@@ -27,15 +28,19 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "use any `title`, so show it only with the author. `download_bytes` is estimated from a few files. `width` and "
     "`height_pixels` are null if the images differ in size. `removed_images` counts those that were withdrawn or "
     "erased in this batch. A `pruned` batch must be fetched from another node. A word of `q` may also be the first "
-    "12 or more digits of an id or of an author's key. " + _NEXT_PAGE,
-    "get_batch_ids": "Returns at most 8 ids. The mempool counts only if nothing on the chain matches.",
-    "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before.",
+    "12 or more digits of an id or of an author's key. `truncated` is true while the node is indexing its chain: the "
+    "page and `total` then cover only the newest blocks, and there is no next page. " + _NEXT_PAGE,
+    "get_batch_ids": "Returns at most 8 ids, and has `truncated` if there are more. "
+    "The mempool counts only if nothing on the chain matches.",
+    "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before. "
+    "It has `truncated` if there are more than the 100 that are listed.",
     "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",
-    "get_batch_grants": "Lists the newest 1,000 grants, oldest first.",
+    "get_batch_grants": "Lists the newest 1,000 grants, oldest first. `truncated` says whether there are more.",
     "get_image": "Pixel hashes are tried first. Several keys can register the same image, and the response lists "
     "at most 100 of these claims. The error `not-registered` also has a `result`: `not-found`, or `cannot-tell` if "
     "this node may not know all registrations. Its `reasons` explain why, and `searched` names the network, the "
-    "height and the time.",
+    "height and the time. In a claim, `attestations_truncated` and `measurements_truncated` say that there are more "
+    "attestations, or more measurements of the model, than the response and the image's proof include.",
     "get_looks": "Searches the public batches that include perceptual hashes, by the Hamming distance of the 256-bit "
     "hash, and returns 5 results by default. A hash within 48 bits is only a candidate, not yet a match. Use `also` "
     "for the hashes of the query transforms, which `facechain.media.pixels.query_transforms.query_hashes` computes.",
@@ -50,7 +55,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_stages": "`limit` is 20 by default. A page never ends within a block, so it may be longer. "
     + _NEXT_PAGE,
     "get_trail": "Returns the clustering, the filter, the generation, the model with its evaluation and privacy "
-    "records, and the training data. `result` and `reasons` are about the batch or stage itself.",
+    "records, and the training data. `result` and `reasons` are about the batch or stage itself. `truncated` is "
+    "true if a limit left out steps or measurements. `/v1/stages` lists all.",
     "get_equivocations": "The latest come first. `blocks` and `statements` count them since the node started.",
     "post_peer": "The status is 201, or 200 if the peer was added before. An operator can add at most 256 peers. "
     "The change is on disk before the response is sent.",

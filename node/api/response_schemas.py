@@ -124,7 +124,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             "batch", "record_index", "record_count", "pixel_hash", "file_hash", "generator_index", "cluster", "width",
             "height_pixels", "author", "claimed_time_ms", "public", "model", "clustering", "filter", "disputed",
             "retracted", "retraction_reasons", "attestations", "attestations_truncated", "attested_by_own_author",
-            "reasons",
+            "measurements_truncated", "reasons",
             place=record(height=NUMBER, index=NUMBER, record=NUMBER),
             height=NUMBER,
             block_hash=HEX,
@@ -151,6 +151,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             retraction_reasons=some(TEXT),
             attestations=some(record(author=HEX, height=NUMBER)),
             attestations_truncated=FLAG,
+            measurements_truncated=FLAG,
             attested_by_own_author=FLAG,
             reasons=_REASONS,
         ),
@@ -366,7 +367,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             payload={"type": "object"},
         ),
         "get_stale_withdrawals": record(withdrawals=some(record(author=HEX, record=maybe(NUMBER), erasure=FLAG))),
-        "get_batches_by_root": record(ids=some(HEX), truncated=FLAG),
+        "get_batches_by_root": record("truncated", ids=some(HEX), truncated=FLAG),
         "get_batch_images": record(
             batch=HEX,
             record_count=NUMBER,
@@ -400,7 +401,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                 )
             ),
         ),
-        "get_batch_ids": record(ids=some(HEX), truncated=FLAG),
+        "get_batch_ids": record("truncated", ids=some(HEX), truncated=FLAG),
         "get_batch_parts": record(parts=some(HEX)),
         "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
         "get_batch_grants": record(

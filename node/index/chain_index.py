@@ -369,7 +369,11 @@ class ChainReader:
         rows = self.reader.scan(Table.LOOKS, start=height_key(first_height))
         return ((Place.decode(key), column) for key, column in rows)
 
-    def naming(self, statement: bytes, kind: Kind) -> Iterator[Place]:
-        """Yield the positions of the statements of `kind` that reference the given statement id, oldest first."""
-        rows = self.reader.scan(Table.REFERENCES, start=statement, stop=prefix_stop(statement))
+    def naming(self, statement: bytes, kind: Kind, since: int = 0) -> Iterator[Place]:
+        """Yield the positions of the statements of `kind` that reference the given statement id, oldest first.
+
+        Those below the height `since` are skipped.
+        """
+        start = statement + height_key(since)
+        rows = self.reader.scan(Table.REFERENCES, start=start, stop=prefix_stop(statement))
         return (Place.decode(key[_HASH_BYTES:]) for key, value in rows if value[0] == kind)

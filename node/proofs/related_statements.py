@@ -73,7 +73,13 @@ class RelatedStatements:
 
         Each comes with the image's index in the batch, or with None if it withdraws the whole statement.
         """
-        for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
+        entry, since = self._state.stage(target), 0
+        if entry is not None and entry.kind is Kind.STAGE:
+            # Every round of a producer refers to its model, so the search starts where the state points.
+            if not entry.retracted_height:
+                return
+            since = entry.retracted_height
+        for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None, since=since):
             record = Retract.decode(statement.payload).record
             if place.height >= self._state.reinstated_height(target, record):
                 yield record, (place, statement)
@@ -180,9 +186,11 @@ class RelatedStatements:
     def _is_disputed(self, key: bytes, height: int) -> bool:
         return disputed_since((self._state.role(role, key) for role in Role), height) is not None
 
-    def _naming(self, target: bytes, kind: Kind, *, blocks_max: int | None) -> Iterator[PlacedStatement]:
+    def _naming(
+        self, target: bytes, kind: Kind, *, blocks_max: int | None, since: int = 0
+    ) -> Iterator[PlacedStatement]:
         opened = 0
-        for place in self._chain.naming(target, kind):
+        for place in self._chain.naming(target, kind, since):
             if place.height != self._height:
                 if opened == blocks_max:
                     self._cut.add(target)

@@ -310,8 +310,10 @@ async def test_more_requests_than_the_limit_are_sent_away_and_taken_again_later(
         for _, writer in slow:
             writer.write(head.encode())
 
+        author = {"Authorization": f"Bearer {TOKEN}"}
+
         async def status() -> int:
-            async with served.session.get(f"{served.server.url}/v1/status") as response:
+            async with served.session.get(f"{served.server.url}/v1/params", headers=author) as response:
                 return response.status
 
         async def busy() -> bool | None:
@@ -321,7 +323,7 @@ async def test_more_requests_than_the_limit_are_sent_away_and_taken_again_later(
             return await status() == 200
 
         is_busy: bool = await eventually(busy, seconds=5, what="a busy node")
-        error = (await served.get("/v1/status", status=503))["error"]
+        error = (await served.get("/v1/params", status=503, headers=author))["error"]
         assert error["code"] == "busy"
         for _, writer in slow:
             writer.close()

@@ -232,7 +232,7 @@ class SnapshotReader:
                 raise RowDamaged("a row of the store", error.diagnostics()) from error
             except IndexIncomplete as error:
                 if time.monotonic() >= deadline:
-                    raise try_again(error.code, error.message) from error
+                    raise try_again(error.code, str(error)) from error
             await asyncio.sleep(INDEX_RETRY_SECONDS)
 
     async def look(self, compute: Callable[[ChainSnapshot], T]) -> T | None:

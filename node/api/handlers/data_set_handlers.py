@@ -12,7 +12,7 @@ from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ..base.error_responses import bad_request
 from ..base.limits import DATA_SETS_PER_PAGE, DATA_SETS_PER_PAGE_MAX, SEARCH_CHARACTERS_MAX
 from ..base.parameters import optional_uint, query_uint
-from ..views.data_sets import IDS_FOUND_MAX, DataSetQuery, batch_ids, data_sets_view
+from ..views.data_sets import IDS_FOUND_MAX, DataSetQuery, batch_ids, data_sets_view, ids_view
 from .server_config_and_context import context_of
 
 PREFIX: Final = f"^[0-9a-fA-F]{{{PREFIX_DIGITS_MIN},64}}$"
@@ -65,6 +65,4 @@ async def get_batch_ids(request: web.Request) -> web.Response:
         if found.hex().startswith(prefix)
     }
     ids = await context.reader.view(lambda snapshot: batch_ids(snapshot, prefix)) or sorted(waiting)
-    return web.json_response(
-        {"ids": [found.hex() for found in ids[:IDS_FOUND_MAX]], "truncated": len(ids) > IDS_FOUND_MAX}
-    )
+    return web.json_response(ids_view(ids, IDS_FOUND_MAX))

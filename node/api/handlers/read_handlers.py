@@ -51,6 +51,7 @@ from ..views.accounts import account_view, proposals_view, roles_view
 from ..views.blocks import JsonObject, block_view, blocks_view
 from ..views.cached_image_lookup import image_json
 from ..views.checkpoints import checkpoints_view, links_view, other_votes_view
+from ..views.data_sets import ids_view
 from ..views.equivocations import equivocations_view
 from ..views.image_registrations import find_places, visual_matches_view
 from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
@@ -260,8 +261,7 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
         and item.header.batch.records_root == root
     ]
     ids = list(dict.fromkeys([*sealed, *waiting]))
-    listed = [item.hex() for item in ids[:BATCHES_BY_ROOT_MAX]]
-    return web.json_response({"ids": listed, "truncated": len(ids) > len(listed)})
+    return web.json_response(ids_view(ids, BATCHES_BY_ROOT_MAX))
 
 
 async def _query_image(context: ApiContext, compute: Callable[[ChainSnapshot, Search | None], T]) -> T:

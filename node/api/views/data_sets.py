@@ -75,8 +75,12 @@ def featured_view(
     names, reader = names_of(snapshot.chain, snapshot.state), DataSetReader(snapshot, objects)
 
     def choose() -> JsonObject:
-        found = find_data_sets(snapshot, names, DataSetQuery(limit=FEATURED_TRIED_MAX))
-        return {"entries": list(islice(filter(reader.is_usable, found.entries), limit)), "total": found.total}
+        for tried in (limit, FEATURED_TRIED_MAX):
+            found = find_data_sets(snapshot, names, DataSetQuery(limit=tried))
+            usable = list(islice(filter(reader.is_usable, found.entries), limit))
+            if len(usable) == min(limit, found.total):
+                break
+        return {"entries": usable, "total": found.total}
 
     # A choice from a partial list is not used again, because making it has changed the count.
     choice = chosen.get((snapshot.version, snapshot.catalogue.partial_answers), choose)
@@ -109,6 +113,12 @@ def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
         and entry.kind is Kind.IMAGE_BATCH
     ]
     return [*statements, *snapshot.catalogue.groups_starting(snapshot.chain, prefix)][: IDS_FOUND_MAX + 1]
+
+
+def ids_view(ids: Sequence[bytes], limit: int) -> JsonObject:
+    """Return the JSON for at most `limit` ids. It has the field `truncated` only if there are more."""
+    view: JsonObject = {"ids": [item.hex() for item in ids[:limit]]}
+    return view | {"truncated": True} if len(ids) > limit else view
 
 
 def common_size(headers: Iterable[BatchHeader]) -> JsonObject:

@@ -174,9 +174,18 @@ def _batch_view(snapshot: ChainSnapshot, opened: CachedBatch, place: RecordPlace
         "model": stage_summary(snapshot, batch.model),
         "clustering": stage_summary(snapshot, batch.clustering),
         "filter": stage_summary(snapshot, batch.filter),
+        "measurements_truncated": _has_more_measurements(snapshot, batch.model),
         "disputed": is_disputed(snapshot, statement.author, place.height),
         **_revocation_fields(snapshot, statement, place, record),
     }
+
+
+def _has_more_measurements(snapshot: ChainSnapshot, model: bytes) -> bool:
+    """Return whether a model has more measurements than proofs and provenance include."""
+    entry, related = snapshot.state.stage(model), RelatedStatements(snapshot.chain)
+    if entry is not None:
+        related.measurements(model, entry.author)
+    return related.was_cut(model)
 
 
 def stage_summary(snapshot: ChainSnapshot, statement_id: bytes) -> JsonObject | str:
