@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import ClassVar, Final
 
 from ...consensus.audit.batch_groups import GroupMember, choose_parts
 from ...consensus.base.hashing import HASH_BYTES
@@ -21,7 +21,7 @@ def id_range(prefix: str) -> tuple[bytes, bytes]:
 class GroupIndex(BlockIndex):
     """An index from a group's id to its parts on the active chain, pruned ones included."""
 
-    TABLES = ("members",)
+    TABLES: ClassVar[tuple[str, ...]] = ("members",)
     SCHEMA = """
         CREATE TABLE members (
             position INTEGER PRIMARY KEY, group_id, id, author, public, root, part_index, part_count, model, clustering

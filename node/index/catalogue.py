@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, Protocol, cast
+from typing import Any, ClassVar, Final, Protocol, cast
 
 from ...consensus.audit.batch_groups import choose_parts
 from ...consensus.base.hashing import HASH_BYTES
@@ -28,7 +28,7 @@ from .chain_index import ChainReader
 from .stage_index import CatalogueEntry, StageIndex, label_of
 from .watermark_index import WatermarkIndex
 
-__all__ = ["Catalogue", "CatalogueEntry", "DataSetEntry", "FoundDataSets", "PublishedPart", "catalogue_of"]
+__all__ = ["Catalogue", "CatalogueEntry", "DataSetEntry", "FoundDataSets", "PublishedPart"]
 
 FILES_SAMPLED: Final = 6
 """Number of a part's files from which its download size is estimated."""
@@ -101,7 +101,7 @@ class ShownText(Protocol):
 class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     """A thread-safe index of the active chain's data sets, batches and stages, pruned ones included."""
 
-    TABLES = ("published", "data_sets")
+    TABLES: ClassVar[tuple[str, ...]] = ("published", "data_sets")
     SCHEMA = """
         CREATE TABLE published (position INTEGER PRIMARY KEY, id UNIQUE, header, sample, title, model_label, is_new);
         CREATE INDEX published_new ON published (position) WHERE is_new;
@@ -279,13 +279,6 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
             texts = (_utf8((text or "").casefold()) for text in shown)
             searched = (parts[0], first.author, header.clustering, header.model, *texts)
             self._insert("data_sets", position, None, batch, *searched, b"".join(parts), *shown)
-
-
-def catalogue_of(chain: ChainReader) -> Catalogue:
-    """Return the node's catalogue. A reader that was made without one gets its own, in memory."""
-    if chain.catalogue is None:
-        chain.catalogue = Catalogue()
-    return chain.catalogue
 
 
 def _stage(chain: ChainReader, statement: bytes) -> Stage | None:

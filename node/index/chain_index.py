@@ -12,7 +12,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.block import Body, SealedHeader
@@ -29,9 +29,6 @@ from ..store.schema import Table, height_key, prefix_stop
 from .erasure_requests import ErasureIndex, SignedErasure
 from .errors import RowDamaged, StoreDamaged
 from .pruned_body import IndexRow, PrunedBody
-
-if TYPE_CHECKING:
-    from .catalogue import Catalogue
 
 HEADER_FLAG_INVALID = 1
 HEADER_FLAG_BODY = 2
@@ -86,6 +83,22 @@ class RecordPlace:
     def place(self) -> Place:
         """The position on the chain of the statement that registers this image's batch."""
         return Place(self.height, self.statement)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MeasurementSeries:
+    """One author's evaluations of a model, or that author's privacy reports on it."""
+
+    author: bytes
+    count: int
+    oldest: tuple[Place, ...]
+
+
+class MeasurementIndex(Protocol):
+    """The part of `stage_index.StageIndex` that proofs need."""
+
+    def measurements(self, chain: ChainReader, model: bytes, *, each: int) -> list[MeasurementSeries]:
+        """Return a model's evaluations and privacy reports, with the places of the oldest `each` of each series."""
 
 
 def _unpack(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
@@ -204,15 +217,15 @@ class ChainReader:
         reader: Reader,
         filters: RunFilters | None = None,
         erasures: ErasureIndex | None = None,
-        catalogue: Catalogue | None = None,
+        stages: MeasurementIndex | None = None,
     ) -> None:
         """`reader` is a snapshot of the store, and must stay open while this object is used.
 
-        `filters` (Bloom filters over image hashes), `erasures` (known requests to erase files) and `catalogue`
-        are optional caches, shared between snapshots, that speed up queries.
+        `filters` (Bloom filters over image hashes), `erasures` (known requests to erase files) and `stages` (the
+        measurements of models) are optional caches, shared between snapshots, that speed up queries.
         """
         self.reader = reader
-        self.catalogue = catalogue
+        self.stages = stages
         self._filters = filters or RunFilters(bytes_max=0)
         self._erasures = erasures
         self._tip_hash: bytes | None = None

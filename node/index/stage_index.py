@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from itertools import groupby, islice
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from ...consensus.audit.extract_provenance import MEASUREMENTS
 from ...consensus.base.hashing import HASH_BYTES
@@ -21,7 +21,7 @@ from ...consensus.state import StageEntry
 from ...media.marks.generator_model import VERSION_DETAIL, model_label
 from ..store.schema import Table
 from .block_index import BlockIndex, HasChain, IndexedStatement, IndexIncomplete, place_at, position_of
-from .chain_index import ChainReader, Place
+from .chain_index import ChainReader, MeasurementSeries
 
 GAP_READ_MAX: Final = 32
 """In a gap of more blocks than this, models and measurements are found through the ledger state."""
@@ -47,15 +47,6 @@ class CatalogueEntry:
     """The `StageType` of a stage, or 0 for an image batch."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MeasurementSeries:
-    """One author's evaluations of a model, or that author's privacy reports on it."""
-
-    author: bytes
-    count: int
-    oldest: tuple[Place, ...]
-
-
 def label_of(model: Stage) -> str:
     """Return a model's name with its version."""
     return model_label(model.name, dict(model.details).get(VERSION_DETAIL))
@@ -64,7 +55,7 @@ def label_of(model: Stage) -> str:
 class StageIndex(BlockIndex):
     """An index of the active chain's batches and stages, pruned ones included."""
 
-    TABLES = ("entries", "measurements")
+    TABLES: ClassVar[tuple[str, ...]] = ("entries", "measurements")
     SCHEMA = """
         CREATE TABLE entries (position INTEGER PRIMARY KEY, id, author, type, model, images, label);
         CREATE INDEX entries_by_type ON entries (type);
@@ -193,6 +184,13 @@ class StageIndex(BlockIndex):
             self._insert("entries", *common, stage.stage_type, None, None, label)
             for model in stage.inputs if stage.stage_type in MEASUREMENTS else ():
                 self._insert("measurements", model, item.header.author, stage.stage_type, item.position)
+
+
+def measurements_of(chain: ChainReader, model: bytes, *, each: int) -> list[MeasurementSeries]:
+    """Look a model's measurements up in the node's index. A reader that was made without one gets its own."""
+    if chain.stages is None:
+        chain.stages = StageIndex()
+    return chain.stages.measurements(chain, model, each=each)
 
 
 def _heights_to_read_first(chain: ChainReader, lowest: int) -> list[int]:

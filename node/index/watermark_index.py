@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
-from typing import Final
+from typing import ClassVar, Final
 
 from ...consensus.image_records import RECORD_BYTES, Records
 from ...consensus.statement import ABSENT
@@ -31,7 +31,7 @@ _INDEX_IN_RECORD: Final = struct.Struct(f">{INDEX_AT}xI{RECORD_BYTES - INDEX_AT 
 class WatermarkIndex(BlockIndex):
     """An index from watermark codes to the batches on the active chain that have a seed commitment."""
 
-    TABLES = ("watermarks",)
+    TABLES: ClassVar[tuple[str, ...]] = ("watermarks",)
     SCHEMA = """
         CREATE TABLE watermarks (position INTEGER PRIMARY KEY, beginning, lowest, highest);
         CREATE INDEX watermarks_by_beginning ON watermarks (beginning);

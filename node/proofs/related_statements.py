@@ -28,8 +28,8 @@ from ...consensus.enums_and_permissions import Kind, Role
 from ...consensus.payloads import Attestation, Retract
 from ...consensus.state import StateView, withdrawn_key
 from ...consensus.statement import ABSENT, Statement
-from ..index.catalogue import catalogue_of
 from ..index.chain_index import ChainReader, Place, pick_statement
+from ..index.stage_index import measurements_of
 from ..store.schema import Table, prefix_stop
 
 ATTESTATIONS_REPORTED: Final = 8
@@ -164,8 +164,7 @@ class RelatedStatements:
         `model` is the id of the statement that records the model's training.
         """
         if (model, author) not in self._measured:
-            index = catalogue_of(self._chain)
-            found = [] if model == ABSENT else index.measurements(self._chain, model, each=MEASUREMENTS_EACH)
+            found = [] if model == ABSENT else measurements_of(self._chain, model, each=MEASUREMENTS_EACH)
             own = sorted(place for series in found if series.author == author for place in series.oldest)
             others = sorted(place for series in found if series.author != author for place in series.oldest)
             del others[THIRD_PARTY_MEASUREMENTS_REPORTED:]

@@ -124,7 +124,7 @@ def command_costs(node: Node) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as scratch:
         folders = (f"{scratch}/{number}" for number in range(100))
         costs = {"produce": node.cost_ms(lambda: node.run(*PRODUCE, "--wait", "1", "--out", next(folders)))}
-        node.run("checkpoint", "create", str(node.json("/healthz")["height"]), "--key", "admin")
+        node.run("checkpoint", "create", str(node.json("/healthz")["height"]), "--key", "admin", "--wait", "1")
         link = node.json("/v1/datasets")["data_sets"][0]["link"]
         costs["fetch"] = node.cost_ms(lambda: node.run("fetch", link, "--out", next(folders)))
         costs["audit"] = node.cost_ms(lambda: node.run("audit", f"{scratch}/0"))
