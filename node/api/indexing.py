@@ -11,6 +11,8 @@ from .base.lanes import Lane, in_lane
 from .handlers.server_config_and_context import ApiContext
 
 PAUSE_SECONDS: Final = 1.0
+YIELD_SECONDS: Final = 0.1
+"""The pause after each step while requests are being answered, which leaves most of the time to them."""
 FAILURE_PAUSE_SECONDS: Final = 60.0
 
 _log = logging.getLogger(__name__)
@@ -42,5 +44,7 @@ async def _index_all(context: ApiContext) -> None:
         if left > BLOCKS_READ_MAX and not is_long:
             _log.info("indexing %d blocks; until that is done, lists have only the newest batches", left)
             is_long = True
+        if reader.running:
+            await asyncio.sleep(YIELD_SECONDS)
     if is_long:
         _log.info("the chain is indexed")

@@ -32,9 +32,11 @@ from .chain_index import ChainReader, Place
 
 FORMAT: Final = 1
 """Version of the tables. A file of another version is built again."""
-BLOCKS_READ_MAX: Final = 500
-"""Number of the newest blocks that a query reads itself instead of leaving them to the background task."""
-BLOCKS_PER_STEP: Final = 50
+BLOCKS_READ_MAX: Final = 1_000
+"""If at most this many blocks are missing, a query reads them itself. That takes about a second."""
+NEWEST_READ: Final = 100
+"""If more are missing, a query reads only this many of the newest, and leaves the rest to the background task."""
+BLOCKS_PER_STEP: Final = 20
 """Number of blocks that the background task reads at a time. Queries wait for it that long."""
 MARKS_APART: Final = 256
 """The hashes of this many newest blocks are kept to find a fork point, and below them one hash in this many."""
@@ -117,7 +119,7 @@ class BlockIndex:
         with self._following(chain):
             if gap := self._highest_gap():
                 self._fill(chain, gap[-BLOCKS_PER_STEP:])
-            left = int(self._value("SELECT total(last - first + 1) FROM gaps"))
+            left = self._blocks_missing()
             self.may_have_gaps = left > 0
             return left
 
@@ -139,8 +141,9 @@ class BlockIndex:
 
     def _read_newest(self, chain: ChainReader) -> range:
         """Read the blocks that are not left to the background task, and return the highest gap that remains."""
-        tip = self._value("SELECT max(height) FROM marks")
-        lowest = tip - BLOCKS_READ_MAX + 1 if self.is_built_in_background else 0
+        lowest = 0
+        if self.is_built_in_background and self._blocks_missing() > BLOCKS_READ_MAX:
+            lowest = self._value("SELECT max(height) FROM marks") - NEWEST_READ + 1
         while (gap := self._highest_gap()) and gap[-1] >= lowest:
             self._fill(chain, range(max(gap.start, lowest), gap.stop))
         return gap
@@ -193,6 +196,9 @@ class BlockIndex:
         self._cut_gaps(range(height + 1, _HEIGHT_MAX))
         if not self._highest_gap():
             self._on_complete()
+
+    def _blocks_missing(self) -> int:
+        return int(self._value("SELECT total(last - first + 1) FROM gaps"))
 
     def _highest_gap(self, below: int = _HEIGHT_MAX) -> range:
         rows = self._rows("SELECT first, last FROM gaps WHERE first < ? ORDER BY first DESC LIMIT 1", below)

@@ -41,7 +41,7 @@ from support.node_processes import NodeProcess
 
 FEW: Final = 100
 YEAR: Final = 52_000
-TRIES: Final = 3
+TRIES: Final = 7
 VISITORS: Final = 32
 LOAD_SECONDS: Final = 8.0
 FIRST: Final = ("/", "/v1/datasets", "/v1/stages", "/image/{hash}", "/v1/evidence/{hash}?version=2")
@@ -52,6 +52,8 @@ _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 class Node(NodeProcess):
     def __init__(self, folder: Path) -> None:
+        with ReadOnlyStore.open(folder / "store") as store, store.read() as reader:
+            self.paths = every_get(ChainReader(reader), int(folder.name) // 2)
         super().__init__(folder, folder / "genesis.json", "--mine", "--mining-key", "miner")
 
     def ask(self, path: str, body: bytes | None = None) -> tuple[int, bytes]:
@@ -86,14 +88,15 @@ class Node(NodeProcess):
         while self.ask(f"/v1/batch-ids?prefix={'0' * 12}")[0] != 200:
             pass
 
-    def cost_ms(self, work: Callable[[], object]) -> float:
-        costs = []
-        for _ in range(TRIES):
-            self.new_block()
-            before = self.cpu_ms() + _children_ms()
-            work()
-            costs.append(self.cpu_ms() + _children_ms() - before)
-        return round(min(costs), 1)
+    def cost_ms(self, work: Callable[[Node], object]) -> float:
+        self.new_block()
+        before = self.cpu_ms() + _children_ms()
+        work(self)
+        return self.cpu_ms() + _children_ms() - before
+
+    def ask_route(self, name: str) -> None:
+        status, body = self.ask(self.paths[name])
+        assert status == 200 or name in NOT_FOUND, (name, status, body[:300])
 
     def run(self, *words: str) -> str:
         environment = clean_environment() | {
@@ -112,30 +115,45 @@ def _children_ms() -> float:
     return (used.ru_utime + used.ru_stime) * 1e3
 
 
-def route_costs(node: Node, paths: dict[str, str]) -> dict[str, float]:
-    def ask(name: str) -> None:
-        status, body = node.ask(paths[name])
-        assert status == 200 or name in NOT_FOUND, (name, status, body[:300])
-
-    return {name: node.cost_ms(partial(ask, name)) for name in paths}
+def compared(nodes: list[Node], work: Callable[[Node], object], tries: int = TRIES) -> list[float]:
+    """Return the least cost of `work` at each node. They take turns, so that other load falls on all alike."""
+    turns = [[node.cost_ms(work) for node in nodes] for _ in range(tries)]
+    return [round(min(costs), 1) for costs in zip(*turns, strict=True)]
 
 
-def command_costs(node: Node) -> dict[str, float]:
+def command_costs(nodes: list[Node]) -> dict[str, list[float]]:
+    """Run a round of `produce`, make it final, and then fetch and audit it."""
     with tempfile.TemporaryDirectory() as scratch:
-        folders = (f"{scratch}/{number}" for number in range(100))
-        costs = {"produce": node.cost_ms(lambda: node.run(*PRODUCE, "--wait", "1", "--out", next(folders)))}
-        node.run("checkpoint", "create", str(node.json("/healthz")["height"]), "--key", "admin", "--wait", "1")
-        link = node.json("/v1/datasets")["data_sets"][0]["link"]
-        costs["fetch"] = node.cost_ms(lambda: node.run("fetch", link, "--out", next(folders)))
-        costs["audit"] = node.cost_ms(lambda: node.run("audit", f"{scratch}/0"))
-    return costs | {name: node.cost_ms(partial(node.run, name)) for name in ("list", "doctor")}
+        folders, batches = (f"{scratch}/{number}" for number in range(100)), dict[Node, str]()
+
+        def produce(node: Node) -> None:
+            batches[node] = next(folders)
+            node.run(*PRODUCE, "--wait", "1", "--out", batches[node])
+
+        def fetch(node: Node) -> None:
+            node.run(
+                "fetch", node.json("/v1/datasets?limit=1")["data_sets"][0]["link"], "--out", next(folders)
+            )
+
+        costs = {"produce": compared(nodes, produce, 2)}
+        for node in nodes:
+            node.run(
+                "checkpoint", "create", str(node.json("/healthz")["height"]), "--key", "admin", "--wait", "1"
+            )
+        commands: dict[str, Callable[[Node], object]] = {
+            "fetch": fetch,
+            "audit": lambda node: node.run("audit", batches[node]),
+            "list": lambda node: node.run("list"),
+            "doctor": lambda node: node.run("doctor"),
+        }
+        return costs | {name: compared(nodes, work, 3) for name, work in commands.items()}
 
 
-def first_request(folder: Path, path: str, *, is_indexed: bool = True) -> dict[str, Any]:
+def first_request(folder: Path, name: str, *, is_indexed: bool = True) -> dict[str, Any]:
     """Start a node, and measure its first request. Without an index, also wait until it has built one."""
     with Node(folder) as node:
         before, started = node.cpu_ms(), time.monotonic()
-        assert node.ask(path)[0] == 200, path
+        node.ask_route(name)
         found = {
             "cpu_ms": round(node.cpu_ms() - before),
             "wall_ms": round((time.monotonic() - started) * 1e3),
@@ -174,28 +192,22 @@ def report(**figures: Any) -> None:
 
 
 def main(root: Path, many: int) -> None:
-    costs = {}
-    for rounds in (FEW, many):
-        folder = root / str(rounds)
+    few, year = root / str(FEW), root / str(many)
+    for folder in (few, year):
         if not (folder / "genesis.json").exists():
-            build(folder, rounds)
-        with ReadOnlyStore.open(folder / "store") as store, store.read() as reader:
-            paths = every_get(ChainReader(reader), rounds // 2)
-        if not DataDir(root=folder).catalogue.exists():
-            report(rounds=rounds, first_without_index=first_request(folder, "/", is_indexed=False))
-        with Node(folder) as node:
-            costs[rounds] = route_costs(node, paths) | command_costs(node)
-            report(rounds=rounds, cpu_ms=costs[rounds])
-            if rounds == many:
-                pages = [paths[name] for name in ("/image/{hash}", "/datasets", "/model/{id}", "/v1/stages")]
-                report(rounds=rounds, longest_wait_ms=asyncio.run(waits_under_load(node, pages)))
-            node.end()
-    report(
-        over_twice={
-            name: [few, costs[many][name]] for name, few in costs[FEW].items() if costs[many][name] > 2 * few
-        }
-    )
-    report(rounds=many, first_request={name: first_request(folder, paths[name]) for name in FIRST})
+            build(folder, int(folder.name))
+    if not DataDir(root=year).catalogue.exists():
+        report(first_without_index=first_request(year, "/", is_indexed=False))
+    with Node(few) as young, Node(year) as old:
+        costs = {name: compared([young, old], partial(Node.ask_route, name=name)) for name in old.paths}
+        costs |= command_costs([young, old])
+        report(rounds=[FEW, many], cpu_ms=costs)
+        report(over_twice={name: pair for name, pair in costs.items() if pair[1] > 2 * pair[0]})
+        pages = [old.paths[name] for name in ("/image/{hash}", "/datasets", "/model/{id}", "/v1/stages")]
+        report(longest_wait_ms=asyncio.run(waits_under_load(old, pages)))
+        young.end()
+        old.end()
+    report(first_request={name: first_request(year, name) for name in FIRST})
 
 
 if __name__ == "__main__":

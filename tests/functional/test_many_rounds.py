@@ -70,7 +70,8 @@ def statement_at(node, height, index):
 def no_background(monkeypatch):
     """Leave all indexing to the test, apart from the newest 26 blocks."""
     monkeypatch.setattr(http_server, "keep_indexing", lambda _: asyncio.Event().wait())
-    monkeypatch.setattr(block_index, "BLOCKS_READ_MAX", 26)
+    monkeypatch.setattr(block_index, "BLOCKS_READ_MAX", 2)
+    monkeypatch.setattr(block_index, "NEWEST_READ", 26)
     monkeypatch.setattr(stage_index, "GAP_READ_MAX", 2)
 
 
@@ -179,8 +180,8 @@ async def test_answers_are_right_or_say_that_they_are_cut_while_the_index_is_bui
 async def test_request_that_needs_old_blocks_is_answered_once_the_background_has_read_them(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr(block_index, "BLOCKS_READ_MAX", 1)
-    monkeypatch.setattr(block_index, "BLOCKS_PER_STEP", 1)
+    for name in ("BLOCKS_READ_MAX", "NEWEST_READ", "BLOCKS_PER_STEP"):
+        monkeypatch.setattr(block_index, name, 1)
     (tmp_path / "catalogue.sqlite").write_bytes(b"damaged" * 1_000)
     async with started(tmp_path, 24) as (served, paths):
         assert len((await served.get(paths["/v1/watermarks/{code}"]))["claims"]) == 1

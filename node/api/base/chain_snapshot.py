@@ -201,6 +201,8 @@ class SnapshotReader:
         self._files = FileStates()
         self.catalogue = chain.catalogue
         self._proposals = TipCache()
+        self.running = 0
+        """Number of calls of `run` that have not returned."""
         self._readers = {
             lane: ThreadPoolExecutor(threads, thread_name_prefix=f"api-read-{lane}")
             for lane, threads in _READER_THREADS.items()
@@ -253,7 +255,11 @@ class SnapshotReader:
 
     async def run(self, work: Callable[[], T]) -> T:
         """Run a blocking function, such as one that reads files, in the API's thread pool, and return its result."""
-        return await asyncio.get_running_loop().run_in_executor(self._readers[LANE.get()], work)
+        self.running += 1
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._readers[LANE.get()], work)
+        finally:
+            self.running -= 1
 
     async def transfer(self, work: Callable[[], T]) -> T:
         """Run `work`, which stores or fetches image files, and return its result.

@@ -77,7 +77,12 @@ def answers(catalogue, chain, model):
 
 @pytest.mark.slow
 def test_file_follows_restores_reorganisations_and_blocks_that_it_missed(tmp_path, monkeypatch):
-    for name, value in {"BLOCKS_READ_MAX": 2, "BLOCKS_PER_STEP": 3, "MARKS_APART": 4}.items():
+    for name, value in {
+        "BLOCKS_READ_MAX": 3,
+        "NEWEST_READ": 2,
+        "BLOCKS_PER_STEP": 3,
+        "MARKS_APART": 4,
+    }.items():
         monkeypatch.setattr(block_index, name, value)
     monkeypatch.setattr(stage_index, "GAP_READ_MAX", 2)
     draw, compared = random.Random(1), 0
