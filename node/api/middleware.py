@@ -61,7 +61,7 @@ Release 0.2.0 ignored unknown parameters on these routes, and its clients must k
 WARNING_HEADER: Final = "Facechain-Warning"
 IGNORED_CHARACTERS_MAX: Final = 200
 OPEN_PATHS: Final = frozenset({"/healthz"})
-STATUS_PATHS: Final = frozenset({"/healthz", "/v1/status"})
+LANE_OF_PATH: Final = {"/healthz": Lane.STATUS, "/v1/status": Lane.STATUS, "/metrics": Lane.UPKEEP}
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
     {
@@ -180,8 +180,8 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
 
 def _lane_of(request: web.Request, context: ApiContext) -> Lane:
     """Choose the lane of a request whose access was checked. A page is a visitor's, whatever token it comes with."""
-    if request.path in STATUS_PATHS:
-        return Lane.STATUS
+    if request.path in LANE_OF_PATH:
+        return LANE_OF_PATH[request.path]
     given, config = request.headers.get("Authorization", ""), context.config
     if not given or not request.path.startswith("/v1/"):
         return Lane.VISITORS

@@ -144,6 +144,15 @@ class StageIndex(BlockIndex):
                 for author, kind, count in self._rows(series, model)
             ]
 
+    def first_batch_above(self, chain: ChainReader, height: int) -> int | None:
+        """Return the height of the oldest block above `height` that has a batch, or None if there is none."""
+        query = "SELECT min(position) FROM entries WHERE type = 0 AND position >= ?"
+        with self._following(chain):
+            if self._read_newest(chain).stop <= height + 1:
+                position = self._value(query, position_of(height + 1))
+                return None if position is None else place_at(position).height
+        return min((place.height for place in chain.batch_places() if place.height > height), default=None)
+
     def images_per_block(self, snapshot: HasChain, limit: int) -> list[tuple[int, int]]:
         """Return the height and the number of images of the newest blocks that register any, oldest first."""
         query = "SELECT position, images FROM entries WHERE type = 0 ORDER BY 1 DESC"

@@ -25,7 +25,13 @@ class StaleStatements:
 
     def find(self, tree: BlockTree, chain: ChainReader) -> list[Statement]:
         """Return those statements. A block that was never connected may be invalid, and so may they."""
-        stored = (node for node in tree.nodes.copy().values() if node.has_body and not node.invalid)
+        # The store is asked only about blocks off the active chain, unless the tree has another tip than `chain`.
+        active = list(tree.active.recent)
+        if active[-1].hash != chain.tip_hash():
+            active = []
+        others = [] if len(tree.nodes) == len(active) else set(tree.nodes.copy().values()).difference(active)
+        ordered = sorted(others, key=lambda node: (node.height, node.hash))
+        stored = (node for node in ordered if node.has_body and not node.invalid)
         stale = [node.hash for node in stored if chain.block_hash(node.height) != node.hash]
         with self._lock:
             known, self._by_block = self._by_block, {}

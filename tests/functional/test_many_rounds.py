@@ -230,6 +230,7 @@ async def test_status_and_submissions_are_answered_while_visitors_take_every_thr
             await eventually(is_full, seconds=5, what="no room for visitors")
             assert (await served.get("/healthz"))["status"] == "ok"
             assert (await served.get("/v1/status"))["height"] == 0
+            assert "facechain_" in await served.page("/metrics")
             await served.get(f"/v1/accounts/{SUBMITTER.public.hex()}", headers=bearer(TOKEN))
             assert (await served.post(node.sign(SUBMITTER, make_stage()).encode()))[0] == 202
             await served.get("/v1/params", headers=bearer("a" * 64), status=503)

@@ -21,7 +21,7 @@ class Lane(StrEnum):
     STATUS = "status"
     """The health check and the status, which take almost no work."""
     UPKEEP = "upkeep"
-    """The indexing of blocks in the background."""
+    """The indexing of blocks in the background, and the metrics."""
 
 
 LANE: Final[ContextVar[Lane]] = ContextVar("lane", default=Lane.VISITORS)

@@ -47,6 +47,4 @@ def _oldest_registration(snapshot: ChainSnapshot) -> int | None:
     final = 0 if checkpoint is None else checkpoint[0]
     if snapshot.height - final <= REGISTRATION_BLOCKS_MAX:
         return min(recent_registrations(snapshot, final), default=None)
-    return min(
-        (place.height for place in snapshot.chain.batch_places() if place.height > final), default=None
-    )
+    return snapshot.catalogue.first_batch_above(snapshot.chain, final)

@@ -96,6 +96,9 @@ def test_file_follows_restores_reorganisations_and_blocks_that_it_missed(tmp_pat
                 assert catalogue.measurements(chain, model, each=9) == state.catalogue.measurements(
                     chain, model, each=9
                 )
+            height = draw.randrange(15)
+            following = (place.height for place in chain.batch_places() if place.height > height)
+            assert catalogue.first_batch_above(chain, height) == min(following, default=None)
             with suppress(IndexIncomplete):
                 assert answers(catalogue, chain, model) == expected
                 compared += 1
