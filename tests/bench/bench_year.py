@@ -44,7 +44,10 @@ YEAR: Final = 52_000
 TRIES: Final = 7
 VISITORS: Final = 32
 LOAD_SECONDS: Final = 8.0
-FIRST: Final = ("/", "/v1/datasets", "/v1/stages", "/image/{hash}", "/v1/evidence/{hash}?version=2")
+FIRST: Final = (
+    *("/", "/v1/datasets", "/v1/stages", "/image/{hash}", "/v1/evidence/{hash}?version=2"),
+    *("/v1/watermarks/{code}", "/v1/looks/{look}", "/v1/absence/{hash}"),
+)
 """Each of these is the first request after a start of its own."""
 
 _OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))

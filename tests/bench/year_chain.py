@@ -20,6 +20,8 @@ from facechain.cli.testnet.process import clean_environment, facechain_command
 from facechain.consensus.enums_and_permissions import Kind, StageType
 from facechain.consensus.params import Retarget
 from facechain.consensus.payloads import Stage
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.erasure_requests import ErasureIndex
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
@@ -70,6 +72,10 @@ def build(folder: Path, rounds: int) -> None:
     add_keys(layout)
     with LmdbStore.open(layout.store) as store:
         write_rounds(store, genesis, rounds, template)
+        erasures = ErasureIndex()  # a running node keeps this file up to date
+        erasures.keep_in(layout.erasures)
+        with store.read() as reader:
+            erasures.since(ChainReader(reader), 0)
     write_document(
         layout.genesis_file, GenesisDocument.of(genesis)
     )  # last, so that it marks a finished chain
