@@ -261,12 +261,13 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             pending_rotation=maybe(HEX),
         ),
         "get_statement_withdrawals": record(
+            "truncated", truncated=FLAG,
             withdrawals=some(record(id=HEX, author=HEX, height=NUMBER)), reinstated_height=maybe(NUMBER)
         ),
         "get_roles": record(
             at_height=NUMBER, quorum=NUMBER, administrators=some(HEX), entries=some(_ROLE), truncated=FLAG
         ),
-        "get_proposals": record(quorum=NUMBER, proposals=some(_PROPOSAL), pending=some(_PROPOSAL)),
+        "get_proposals": record(truncated=FLAG, quorum=NUMBER, proposals=some(_PROPOSAL), pending=some(_PROPOSAL)),
         "get_checkpoint": record(checkpoint=maybe(_BLOCK_NAME)),
         "get_checkpoints": record(
             truncated=FLAG,
@@ -289,6 +290,8 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             ),
         ),
         "get_upgrade": record(
+            "truncated",
+            truncated=FLAG,
             block_version=NUMBER,
             supported=some(NUMBER),
             scheduled=_UPGRADE,

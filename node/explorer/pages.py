@@ -209,6 +209,7 @@ async def network(request: web.Request) -> web.Response:
         peer_address=peer_address(request),
         roles=roles,
         proposals=proposals["proposals"],
+        has_more_proposals=proposals["truncated"],
         peers=[peer_view(peer) for peer in context.node.peers()],
         params=params_to_json(context.node.chain.params),
         equivocations=equivocations_view(context.node.equivocations),

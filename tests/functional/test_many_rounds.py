@@ -8,7 +8,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from facechain.cli.main import run
-from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.enums_and_permissions import Role, RoleAction, StageType
+from facechain.consensus.payloads import Checkpoint, Retract, RoleProposal
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node import http_server
 from facechain.node.api.base import chain_snapshot
@@ -20,7 +21,7 @@ from facechain.node.proofs.related_statements import MEASUREMENTS_EACH
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.lmdb_transaction import LmdbReader
 from support.api import TOKEN, bearer, serve
-from support.chain import PRODUCER, SUBMITTER, make_genesis, make_stage
+from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, make_stage
 from support.deadline import eventually
 from support.every_route import NOT_FOUND, every_get
 from support.lone_node import LoneNode
@@ -208,6 +209,37 @@ async def test_measurements_beyond_an_authors_share_are_said_to_be_left_out():
             }
             assert said == {count > MEASUREMENTS_EACH}
         assert len((await served.get("/v1/stages?step=privacy"))["stages"]) == count
+
+
+async def test_every_list_that_a_limit_cuts_says_so(monkeypatch):
+    limits = {
+        "handlers.read_handlers.BATCHES_BY_ROOT_MAX": "/v1/batches/by-root/{author}/{root}",
+        "handlers.data_set_handlers.IDS_FOUND_MAX": "/v1/batch-ids?prefix={batch}",
+        "views.checkpoints.ENDORSED_BLOCKS_MAX": "/v1/checkpoints",
+        "views.proposals.PROPOSALS_MAX": "/v1/proposals",
+    }
+    async with serve() as served:
+        node = served.node
+        batch = await node.put(SUBMITTER, *picture_batch([make_picture(0)]))
+        block = await node.seal()
+        await node.put(ADMIN, Checkpoint(height=1, block_hash=block.hash))
+        fields = {"encryption_key": None, "suspect_since": None, "note": ""}
+        await node.put(
+            ADMIN,
+            RoleProposal(action=RoleAction.GRANT, role=Role.SUBMITTER, subject=STRANGER.public, **fields),
+        )
+        for key in (SUBMITTER, ADMIN):
+            await node.put(key, Retract(target=batch.id, record=None, reason=""))
+        values = {"author": batch.author, "root": batch.header.batch.records_root, "batch": batch.id}
+        patches = {f"api.{name}": (0, path) for name, path in limits.items()}
+        patches["proofs.related_statements.WITHDRAWALS_SHOWN_MAX"] = (1, "/v1/statements/{batch}/withdrawals")
+        for name, (limit, pattern) in patches.items():
+            path, said = pattern.format(**{key: value.hex() for key, value in values.items()}), []
+            for _ in range(2):
+                await node.seal()
+                said.append((await served.get(path)).get("truncated", False))
+                monkeypatch.setattr(f"facechain.node.{name}", limit)
+            assert said == [False, True], path
 
 
 async def test_status_and_submissions_are_answered_while_visitors_take_every_thread_and_request(monkeypatch):

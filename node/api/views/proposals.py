@@ -42,7 +42,12 @@ def scan_proposals(snapshot: ChainSnapshot) -> JsonObject:
     rows = [builder.confirmed(*item) for item in entries]
     waiting = _fair_share([row for row in rows if row["open"]])
     closed = [row for row in rows if not row["open"]][:PROPOSALS_MAX]
-    return {"proposals": builder.judged(waiting + closed, waiting), "quorum": snapshot.quorum}
+    is_cut = len(waiting) + len(closed) < len(rows)
+    return {
+        "proposals": builder.judged(waiting + closed, waiting),
+        "quorum": snapshot.quorum,
+        "truncated": is_cut,
+    }
 
 
 def with_pending(
@@ -60,8 +65,9 @@ def with_pending(
     if only is not None:
         entry = snapshot.state.proposal(only)
         proposals = [] if entry is None else builder.judged([builder.confirmed(only, entry)], proposals)
+    is_cut = only is None and (listed["truncated"] or len(pending) > PROPOSALS_MAX)
     pending = builder.judged(_fair_share(pending), listed["proposals"])
-    return {**listed, "proposals": proposals, "pending": pending}
+    return {**listed, "proposals": proposals, "pending": pending, "truncated": is_cut}
 
 
 def _fair_share(rows: list[JsonObject]) -> list[JsonObject]:

@@ -64,10 +64,14 @@ def withdrawals_view(snapshot: ChainSnapshot, target: bytes, record: int | None)
         raise not_found(
             STATEMENT_NOT_FOUND, f"{target.hex()} is not a batch or stage on this chain", got=target.hex()
         )
+    related = RelatedStatements(snapshot.chain)
+    shown = related.retractions(target, record)
+    authors = {item.author for scope, (_, item) in related.counting_withdrawals(target) if scope == record}
     return {
+        **({"truncated": True} if len(authors) > len(shown) else {}),
         "withdrawals": [
             {"id": statement.id.hex(), "author": statement.author.hex(), "height": place.height}
-            for place, statement in RelatedStatements(snapshot.chain).retractions(target, record)
+            for place, statement in shown
         ],
         "reinstated_height": snapshot.state.reinstated_height(target, record) or None,
     }

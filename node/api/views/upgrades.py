@@ -38,11 +38,11 @@ def upgrades_view(snapshot: ChainSnapshot, versions: Collection[int]) -> JsonObj
     schedule, following = snapshot.state.schedule(), snapshot.height + 1
     administrators = set(snapshot.state.administrators())
     prefix = upgrade_prefix(schedule.decisions)
-    rows = snapshot.chain.reader.scan(
-        Table.PARAMETERS, start=prefix, stop=prefix_stop(prefix), limit=UPGRADE_REQUESTS_MAX
+    stored = snapshot.chain.reader.scan(
+        Table.PARAMETERS, start=prefix, stop=prefix_stop(prefix), limit=UPGRADE_REQUESTS_MAX + 1
     )
-    requests = []
-    for key, value in rows:
+    rows, requests = list(stored), []
+    for key, value in rows[:UPGRADE_REQUESTS_MAX]:
         numbers = key[len(prefix) :]
         height = int.from_bytes(numbers[4:], "big")
         if height < following:
@@ -61,4 +61,5 @@ def upgrades_view(snapshot: ChainSnapshot, versions: Collection[int]) -> JsonObj
         "scheduled": scheduled_view(schedule.pending_at(following), versions),
         "quorum": snapshot.quorum,
         "requests": requests,
+        **({"truncated": True} if len(rows) > UPGRADE_REQUESTS_MAX else {}),
     }
