@@ -135,7 +135,13 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))
-    yield from examine_peers(status["peers"], peers["named"], bans["bans"], is_single_server=is_single)
+    yield from examine_peers(
+        status["peers"],
+        peers["named"],
+        bans["bans"],
+        is_single_server=is_single,
+        mines_alone=bool(status.get("mined_recent_blocks")),
+    )
 
 
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:

@@ -90,6 +90,12 @@ def place_at(position: int) -> Place:
     return Place(*divmod(position, 1 << _INDEX_BITS))
 
 
+def delete_index(path: Path) -> None:
+    """Delete the file of an index that is not open, so that it is built again."""
+    for suffix in ("-wal", "-shm", ""):
+        path.with_name(path.name + suffix).unlink(missing_ok=True)
+
+
 class BlockIndex:
     """The thread-safe base of the indexes. Each subclass adds its tables, and the rows of a statement."""
 
@@ -283,8 +289,7 @@ class BlockIndex:
         self._close()
         if type(error) is sqlite3.DatabaseError:
             with suppress(OSError):
-                for suffix in ("-wal", "-shm", ""):
-                    path.with_name(path.name + suffix).unlink(missing_ok=True)
+                delete_index(path)
                 _log.warning("the index %s is unusable, and is built again: %s", path, error)
                 return
         _log.warning("the index %s cannot be written, and is kept in memory until a restart: %s", path, error)

@@ -92,6 +92,7 @@ class MeasurementSeries:
     author: bytes
     count: int
     oldest: tuple[Place, ...]
+    newest: Place
 
 
 class MeasurementIndex(Protocol):

@@ -129,8 +129,10 @@ class StageIndex(BlockIndex):
         return list(zip(_entries(rows), (row[-1] for row in rows), strict=True))
 
     def measurements(self, chain: ChainReader, model: bytes, *, each: int) -> list[MeasurementSeries]:
-        """Return a model's evaluations and privacy reports, with the places of the oldest `each` of each series."""
-        series = "SELECT author, type, count(*) FROM measurements WHERE model = ? GROUP BY 1, 2"
+        """Return a model's evaluations and privacy reports, with the oldest `each` and the newest of each series."""
+        series = (
+            "SELECT author, type, count(*), max(position) FROM measurements WHERE model = ? GROUP BY 1, 2"
+        )
         oldest = (
             "SELECT position FROM measurements WHERE model = ? AND author = ? AND type = ? ORDER BY 1 LIMIT ?"
         )
@@ -140,8 +142,9 @@ class StageIndex(BlockIndex):
                     author=author,
                     count=count,
                     oldest=tuple(place_at(at) for (at,) in self._rows(oldest, model, author, kind, each)),
+                    newest=place_at(newest),
                 )
-                for author, kind, count in self._rows(series, model)
+                for author, kind, count, newest in self._rows(series, model)
             ]
 
     def first_batch_above(self, chain: ChainReader, height: int) -> int | None:

@@ -195,14 +195,22 @@ def examine_peers(
     bans: Sequence[Mapping[str, Any]],
     *,
     is_single_server: bool = False,
+    mines_alone: bool = False,
 ) -> Iterator[DoctorFinding]:
     """Check that a running node has peers, and if it has none, whether its own bans are the cause.
 
     `named` and `bans` are the lists of those names from `GET /v1/peers` and `GET /v1/bans`. A single server
-    needs no peers.
+    needs no peers. Any other node that `mines_alone` had some.
     """
     if is_single_server and not connected:
         yield good("peers", "none, and this node mines the blocks itself")
+        return
+    if mines_alone and not connected and not named and not bans:
+        yield warning(
+            "peers",
+            "none, although another node was connected in the last two weeks",
+            "if that was your second node or a member's, check that it runs; a visitor's node needs nothing",
+        )
         return
     if bans and not connected:
         reasons = join_names(sorted({str(ban["reason"]).partition(":")[0] for ban in bans}))

@@ -16,8 +16,10 @@ from ...consensus.params import Genesis
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..chain.active_chain import ChainState
+from ..index.block_index import delete_index
 from ..index.block_store import operator_refusals, write_operator_refusal, write_refused
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
+from ..settings.data_dir import CATALOGUE_FILE
 from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
 from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
@@ -76,6 +78,7 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
             raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
         with ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source, source.read() as reader:
             check_known_versions(reader, folder)
+        delete_index(folder / CATALOGUE_FILE)
         with (
             new_file(folder) as work,
             ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,

@@ -2,7 +2,8 @@
 
 If there are too many to report, each author gets a quota, which is filled with that author's oldest
 statements. Later statements thus cannot push out earlier ones, and an unfavourable measurement cannot be
-hidden by flooding. `RelatedStatements.was_cut` says whether any were left out.
+hidden by flooding. The newest measurement of a model's own author is added, because it may correct the others.
+`RelatedStatements.was_cut` says whether any were left out.
 
 A proof file has room for 32 statements besides the batch, and is filled in this order:
 
@@ -39,7 +40,7 @@ An attestation is a statement that its author generated the same pixels again.
 """
 
 MEASUREMENTS_EACH: Final = 3
-"""Maximum number of evaluations of one model that are reported from any one author.
+"""Maximum number of evaluations of one model that are reported from any one author, besides the newest of its own.
 
 The same limit applies separately to that author's privacy reports on the model.
 """
@@ -165,7 +166,8 @@ class RelatedStatements:
         """
         if (model, author) not in self._measured:
             found = [] if model == ABSENT else measurements_of(self._chain, model, each=MEASUREMENTS_EACH)
-            own = sorted(place for series in found if series.author == author for place in series.oldest)
+            of_author = [series for series in found if series.author == author]
+            own = sorted({place for series in of_author for place in (*series.oldest, series.newest)})
             others = sorted(place for series in found if series.author != author for place in series.oldest)
             del others[THIRD_PARTY_MEASUREMENTS_REPORTED:]
             if sum(series.count for series in found) > len(own) + len(others):

@@ -15,6 +15,7 @@ from ...consensus.base.exit_codes import CodedError
 
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
+CATALOGUE_FILE: Final = "catalogue.sqlite"
 CHAIN_FILE: Final = "chain.pem"
 KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
@@ -64,7 +65,7 @@ class DataDir:
     @property
     def catalogue(self) -> Path:
         """The SQLite database with the node's index of batches and stages, which it can build again."""
-        return self.store / "catalogue.sqlite"
+        return self.store / CATALOGUE_FILE
 
     @property
     def keys(self) -> Path:

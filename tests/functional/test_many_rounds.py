@@ -196,7 +196,7 @@ async def test_measurements_beyond_an_authors_share_are_said_to_be_left_out():
         node, picture = served.node, make_picture(0)
         model = await node.put(SUBMITTER, make_stage(StageType.TRAINING))
         await node.put(SUBMITTER, *picture_batch([picture], model=model.id))
-        for count in range(1, MEASUREMENTS_EACH + 2):
+        for count in range(1, MEASUREMENTS_EACH + 3):
             await node.put(SUBMITTER, make_stage(StageType.PRIVACY, model.id, name=f"report {count}"))
             await node.seal()
             said = {
@@ -207,7 +207,8 @@ async def test_measurements_beyond_an_authors_share_are_said_to_be_left_out():
                 "more measurements than" in await served.page(f"/model/{model.id.hex()}"),
                 "more steps than" in await served.page(f"/image/{picture.file_hash.hex()}"),
             }
-            assert said == {count > MEASUREMENTS_EACH}
+            assert said == {count > MEASUREMENTS_EACH + 1}
+            assert f"report {count}" in await served.page(f"/model/{model.id.hex()}")
         assert len((await served.get("/v1/stages?step=privacy"))["stages"]) == count
 
 

@@ -124,6 +124,7 @@ def test_a_server_whose_peers_are_gone_is_told_so(net, monkeypatch):
     net.node.node.connected = []
     with_status(net, monkeypatch, mining=True, mined_recent_blocks=True, recent_peers=2)
     assert (doctor(net)["peers"].state, "single_server 0" in net.page("metrics")) == ("warning", True)
+    assert "your second node" in doctor(net)["peers"].cure
     assert "the node has lost its peers" in complaint(net)
 
 

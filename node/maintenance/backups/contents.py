@@ -70,8 +70,8 @@ class Inspection:
     """Number of files that were checked."""
     size_bytes: int = 0
     not_checked: list[str] = field(default_factory=list)
-    origin: str | None = None
-    """The path of the data directory that was backed up. Releases up to 0.7.0 did not record it."""
+    origins: tuple[str, ...] = ()
+    """The paths of the data directory that was backed up, with and without links. Releases up to 0.7.0 recorded none."""
 
     @property
     def is_whole(self) -> bool:
@@ -110,8 +110,10 @@ def finish_backup(
     with staged(root / CONTENTS_NAME) as temporary:
         temporary.touch(mode=0o600)
         with temporary.open("w", encoding="ascii", newline="\n") as lines:
-            place = None if origin is None else str(origin.resolve())
-            print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dir": place}), file=lines)
+            places = (
+                [] if origin is None else list(dict.fromkeys(map(str, (origin.absolute(), origin.resolve()))))
+            )
+            print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dirs": places}), file=lines)
             for name in with_progress(names, progress, "list", len(names)):
                 digest = _sha256(root / name)
                 entry = {"path": name, "bytes": (root / name).stat().st_size, "sha256": digest}
@@ -171,7 +173,7 @@ def _compare_with_list(found: Inspection, *, hashes: bool, progress: Progress) -
     unlisted = set(_saved_files(found.root))
     with (found.root / CONTENTS_NAME).open("rb") as lines:
         heading = json.loads(next(lines))
-        image_store, found.origin = heading["image_store"], heading.get("data_dir")
+        image_store, found.origins = heading["image_store"], tuple(heading.get("data_dirs", ()))
         for entry in with_progress(map(json.loads, lines), progress, "files", len(unlisted)):
             unlisted.discard(entry["path"])
             sha256 = entry["sha256"] if hashes else None

@@ -10,6 +10,7 @@ import shutil
 from pathlib import Path
 
 from ....media.files.atomic_write import write_file
+from ...index.block_index import delete_index
 from ...mining.catch_up import OVERRIDE
 from ...mining.recent_peers import RecentPeers
 from ...settings.data_dir import DataDir
@@ -76,13 +77,15 @@ def restore(
     with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
         # First, so that no node starts on the store without its list of hidden images.
         files, kept = restore_files(backup, layout.root, reading=reading, skip=skip, with_keys=with_keys)
-        if found.origin is not None and layout.config_file.name not in kept:
-            move_settings(layout, found.origin)
+        if layout.config_file.name not in kept:
+            for origin in found.origins:
+                move_settings(layout, origin)
         if genesis is not None and not layout.genesis_file.exists():
             write_file(layout.genesis_file, genesis)
         with (work / DATA_NAME).open("wb") as copy:
             shutil.copyfileobj(data, copy)
         mark_behind(layout.store)
+        delete_index(layout.catalogue)
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")

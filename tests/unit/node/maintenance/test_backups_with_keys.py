@@ -56,6 +56,22 @@ def test_backup_with_keys_is_private_and_names_what_it_lacks(data, tmp_path, cap
     assert ("secret" in secret, "c2pa_trust" in elsewhere, done["left_out"]) == (True, True, ["passphrase"])
 
 
+def test_settings_move_also_if_the_data_directory_was_named_by_a_link(data, tmp_path, capsys):
+    (tmp_path / "link").symlink_to(data.root)
+    backup = back_up(DataDir(root=tmp_path / "link"), tmp_path / "backup", with_keys=True).out
+    new, _ = restore(capsys, backup)
+    assert load_config(overrides={"data_dir": new.root}).token_file == new.api_token_file
+
+
+@pytest.mark.parametrize("command", ["reindex", "restore"])
+def test_the_index_of_batches_is_deleted_with_the_old_store(backup, capsys, command):
+    new, _ = restore(capsys, backup)
+    new.catalogue.write_text("damaged")
+    words = ("reindex",) if command == "reindex" else ("restore", str(backup), "--replace")
+    output(capsys, "db", *words, "--data-dir", str(new.root))
+    assert not new.catalogue.exists()
+
+
 def test_backup_has_no_keys_unless_asked_and_added_ones_are_not_restored(data, tmp_path, capsys):
     done = back_up(data, tmp_path / "backup")
     assert set(done.left_out) == {"passphrase", *(name.partition("/")[0] for name in SECRETS)}

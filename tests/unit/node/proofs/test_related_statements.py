@@ -128,13 +128,13 @@ def test_each_author_has_a_share_and_the_oldest_are_told() -> None:
     assert (len(own), len(others)) == (len(MEASURED), THIRD_PARTY_MEASUREMENTS_REPORTED)
 
 
-def test_an_author_cannot_drown_its_own_first_words() -> None:
+def test_a_proof_has_an_authors_first_measurements_and_the_newest() -> None:
     registered = registered_among_strangers()
     registered.mine(measure(registered, SUBMITTER, 20, "said"))
     told = story(registered)
     for kind in MEASURED:
         assert [fact.stage.name for fact in told.of_type(kind)] == [
-            f"said {number}" for number in range(MEASUREMENTS_EACH)
+            f"said {number}" for number in (*range(MEASUREMENTS_EACH), 19)
         ]
 
 
