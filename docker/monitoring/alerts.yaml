@@ -35,7 +35,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has damaged or lost uploads, and no peer has a good copy"
-          action: "check the disk, then restore a backup or submit the images again"
+          action: "check the disk, then restore a backup or submit the batches again"
       - alert: FacechainUpgradeNeeded
         expr: facechain_upgrade_unknown == 1
         labels: {severity: critical}

@@ -214,7 +214,11 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
             missing_files=maybe(
-                record("lost", count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT, lost=NUMBER)
+                record(
+                    "lost", "lost_labels", "lost_label_batches",
+                    count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT, lost=NUMBER,
+                    lost_labels=NUMBER, lost_label_batches=some(HEX),
+                )
             ),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
             uploads=maybe(

@@ -2,7 +2,8 @@
 
 They are kept apart from the images. No route for images and no peer can therefore reach one, and deleting one never
 affects another batch, whatever hash a stage records. They stay on the node's disk even if the images are in a bucket.
-The class is thread-safe. Calls block, so make them in an executor.
+No peer has a copy, so the list of uploads notes each file, and a missing or damaged one counts as lost until its
+author sends it again. The class is thread-safe. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import Final
 
 from ...media.files.atomic_write import Durability, write_file
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
+from .upload_list import UploadList
 
 FOLDER: Final = "labels"
 """Name of the subfolder inside the folder of uploads."""
@@ -31,11 +33,14 @@ _log = logging.getLogger(__name__)
 class LabelFiles:
     """The files `BATCH/SHA256` in one folder. Run `measure` before reading `size_bytes`."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, listed: UploadList) -> None:
         self.root = root
+        self._listed = listed
         self._lock = threading.Lock()
         self._sizes: dict[bytes, int] = {}
         self.size_bytes = 0
+        self.changes = 0
+        """Rises whenever a file is found to be lost, or is back."""
 
     def measure(self) -> Iterator[None]:
         """Delete partly written files, and measure the others. It yields after each batch."""
@@ -46,6 +51,26 @@ class LabelFiles:
                         path.unlink()
                 self._measure(batch)
             yield
+
+    def survey(self) -> Iterator[None]:
+        """Check every file's hash, and correct the list by the result. It yields after each batch."""
+        for batch in {*self.batches(), *self._listed.labelled_batches()}:
+            if not self._listed.is_open:  # the node is stopping
+                return
+            with self._lock:
+                if (digest := self._digest_of(batch)) is not None:
+                    self._read(batch, digest)
+            yield
+
+    def _digest_of(self, batch: bytes) -> bytes | None:
+        if (row := self._listed.labels_of(batch)) is not None:
+            return row[0]
+        names = (path.name for path in (self.root / batch.hex()).glob("*"))
+        return next((bytes.fromhex(name) for name in names if _NAME.fullmatch(name)), None)
+
+    def lost(self) -> list[bytes]:
+        """Return the ids of the batches whose labels were uploaded, and are now missing or damaged."""
+        return self._listed.labelled_batches(only_lost=True)
 
     def names(self) -> Iterator[str]:
         """Yield the names in the folder, reading only as many as the caller takes."""
@@ -62,30 +87,53 @@ class LabelFiles:
             return [batch for batch in self.batches() if (self.root / batch.hex()).stat().st_ctime < time_s]
 
     def get(self, batch: bytes, digest: bytes) -> bytes | None:
-        """Return a batch's file, or None if it is missing. A damaged one is deleted, so that it can be uploaded again."""
+        """Return a batch's file, or None if it is missing or damaged. A damaged one stays until an upload replaces it."""
+        if self._listed.labels_of(batch) == (digest, False):  # the usual case needs no lock
+            with suppress(FileNotFoundError):
+                if (data := read_checked(self.root / batch.hex() / digest.hex(), digest)) is not None:
+                    return data
+        with self._lock:
+            return self._read(batch, digest)
+
+    def _read(self, batch: bytes, digest: bytes) -> bytes | None:
+        """Read a file, and note in the list whether it is intact."""
+        row, problem = self._listed.labels_of(batch), "damaged"
         try:
             data = read_checked(self.root / batch.hex() / digest.hex(), digest)
         except FileNotFoundError:
-            return None
-        if data is None:
-            _log.warning("the labels of batch %s are damaged; its author can submit it again", batch.hex())
-            self.remove((batch,))
+            if row is None or row[0] != digest:
+                return None
+            data, problem = None, "lost"
+        if row != (digest, data is None):
+            self._note(batch, digest, is_lost=data is None)
+            if data is None:
+                _log.warning(
+                    "the labels of batch %s are %s; its author can submit it again", batch.hex(), problem
+                )
         return data
+
+    def _note(self, batch: bytes, digest: bytes, *, is_lost: bool) -> None:
+        row = self._listed.labels_of(batch)
+        was_lost = row is not None and row[1]
+        self._listed.note_labels(batch, digest, is_lost=is_lost)
+        self.changes += is_lost != was_lost
+        self._measure(batch)
 
     def write(self, batch: bytes, digest: bytes, data: bytes) -> None:
         """Store a batch's file, whose hash the caller has verified."""
         folder = self.root / batch.hex()
         with self._lock:
-            for level in (self.root, folder):
+            for level in (self.root.parent, self.root, folder):
                 level.mkdir(FOLDER_MODE, exist_ok=True)
             write_file(folder / digest.hex(), data, mode=FILE_MODE, durability=Durability.NAME)
-            self._measure(batch)
+            self._note(batch, digest, is_lost=False)
 
     def remove(self, batches: Iterable[bytes]) -> int:
         """Delete the files of these batches, and return how many there were."""
         removed = 0
         for batch in batches:
             with self._lock:
+                self._listed.forget_labels(batch)  # first, so that no crash makes them count as lost
                 with suppress(FileNotFoundError):
                     shutil.rmtree(self.root / batch.hex())
                     removed += 1

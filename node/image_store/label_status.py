@@ -28,6 +28,17 @@ def parts_of(chain: ChainReader, groups: GroupIndex, batch: bytes) -> tuple[byte
     return choose_parts(header.batch.group, members, batch) or (batch, *own)
 
 
+def why_not_kept(
+    chain: ChainReader, states: FileStates, parts: Collection[bytes], clustering: bytes
+) -> FileState | None:
+    """Return `ERASED` or `WITHDRAWN` if a node no longer takes or serves the labels of these parts, and else None."""
+    if has_erased_image(chain, states, parts):
+        return FileState.ERASED
+    if is_any_withdrawn(chain, (*parts, clustering)):
+        return FileState.WITHDRAWN
+    return None
+
+
 def has_erased_image(chain: ChainReader, states: FileStates, parts: Collection[bytes]) -> bool:
     """Return whether an image of these parts is erased, also by a request that names another batch with its file."""
     if any(chain.erasures_of(part) for part in parts):

@@ -7,6 +7,7 @@ back. It is repeated after a change, and rests in proportion to its cost, so on 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import time
 from collections import Counter
@@ -57,6 +58,10 @@ class MissingFiles:
     """The state of the cache of fetched files: `off`, `full` or `ok`."""
     lost: int = 0
     """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
+    lost_labels: int = 0
+    """How many of those are missing or damaged files of published labels, which no peer has."""
+    lost_label_batches: tuple[str, ...] = ()
+    """The ids of a few of their batches."""
 
 
 class ImageUpkeep:
@@ -90,14 +95,14 @@ class ImageUpkeep:
                 self.count,
                 lambda: (
                     self._chain_changes,
-                    (uploaded.count, uploaded.listed.lost_count, fetched.count),
+                    (uploaded.count, uploaded.listed.lost_count, uploaded.labels.changes, fetched.count),
                     len(on_demand.unavailable),
                 ),
             )
 
     async def survey(self) -> None:
-        """Compare the list of uploads with the files."""
-        steps = self._folders.uploaded.survey()
+        """Compare the list of uploads with the files, and check the published labels."""
+        steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.labels.survey())
         while await asyncio.to_thread(_advance, steps):
             pass
 
@@ -123,7 +128,9 @@ class ImageUpkeep:
             by_height[height] += len(files)
             unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
         lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
-        if lost > (0 if self.missing_files is None else self.missing_files.lost):
+        labels = [batch async for some in _with_rests(self._missing.lost_labels()) for batch in some]
+        before = self.missing_files
+        if lost > (0 if before is None else before.lost - before.lost_labels):
             _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
         is_full = await asyncio.to_thread(self._folders.fetched.is_full)
         if not is_full:
@@ -135,7 +142,9 @@ class ImageUpkeep:
             examples=tuple(digest.hex() for digest in unavailable[:EXAMPLES_MAX]),
             damaged=len(self._folders.uploaded.damaged.digests),
             cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
-            lost=lost,
+            lost=lost + len(labels),
+            lost_labels=len(labels),
+            lost_label_batches=tuple(batch.hex() for batch in labels[:EXAMPLES_MAX]),
         )
         return self.missing_files
 

@@ -37,6 +37,10 @@ END;
 PRAGMA user_version = {VERSION};
 COMMIT;
 """  # noqa: S608 - only a constant is inserted
+_LABELS_SCHEMA: Final = """
+CREATE TABLE IF NOT EXISTS labels (batch BLOB PRIMARY KEY, digest BLOB NOT NULL, is_lost INTEGER NOT NULL) WITHOUT ROWID;
+"""
+"""Lists of release 0.7.0 lack this table. That release ignores it, so the version stays."""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
 _SETTINGS: Final = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA recursive_triggers = ON;"
 
@@ -129,6 +133,23 @@ class UploadList:
         query = "SELECT digest FROM files INDEXED BY lost WHERE location = 2 AND digest > ? ORDER BY digest LIMIT ?"
         return [row[0] for row in self._rows(query, digest, ROWS_PER_STEP)]
 
+    def note_labels(self, batch: bytes, digest: bytes, *, is_lost: bool) -> None:
+        """Note that a batch's published labels were uploaded, and whether the node still has them."""
+        self._change("INSERT OR REPLACE INTO labels VALUES (?, ?, ?)", [(batch, digest, is_lost)])
+
+    def forget_labels(self, batch: bytes) -> None:
+        self._change("DELETE FROM labels WHERE batch = ?", [(batch,)])
+
+    def labels_of(self, batch: bytes) -> tuple[bytes, bool] | None:
+        """Return the hash of a batch's labels and whether they are lost, or None if they are not listed."""
+        rows = self._rows("SELECT digest, is_lost FROM labels WHERE batch = ?", batch)
+        return (rows[0][0], bool(rows[0][1])) if rows else None
+
+    def labelled_batches(self, *, only_lost: bool = False) -> list[bytes]:
+        """Return the ids of the batches whose labels are listed, in ascending order."""
+        query = "SELECT batch FROM labels WHERE is_lost >= ? ORDER BY batch"
+        return [row[0] for row in self._rows(query, only_lost)]
+
     def is_longer_than(self, count: int) -> bool:
         return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))
 
@@ -182,7 +203,7 @@ class UploadList:
         (version,) = database.execute("PRAGMA user_version").fetchone()
         if version > VERSION:
             raise sqlite3.NotSupportedError("a newer release wrote it")
-        database.executescript(_SETTINGS + ("" if version else _SCHEMA))
+        database.executescript(_SETTINGS + ("" if version else _SCHEMA) + _LABELS_SCHEMA)
         self._read_totals(database)
 
     def _disconnect(self) -> None:

@@ -50,10 +50,10 @@ class UploadedFiles(HashedFiles):
         super().__init__(root)
         self.remote = remote
         self.damaged = DamagedUploads(root)
-        self.labels = LabelFiles(root / LABELS_FOLDER)
         self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
         self.listed = UploadList(list_file)
+        self.labels = LabelFiles(root / LABELS_FOLDER, self.listed)
         self._has_list_file = list_file is not None
         self._surveyed = threading.Event()
         self._opened_at = -math.inf

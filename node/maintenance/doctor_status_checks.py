@@ -18,7 +18,15 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning("chain", stale["reason"], stale["cure"])
     if missing := status.get("missing_files"):
         yield _published_files(missing)
-        if lost := missing.get("lost"):
+        if labels := missing.get("lost_labels", 0):
+            yield warning(
+                "lost labels",
+                f"this node's published labels are lost or damaged for {labels:,} of its batches, such as "
+                f"{', '.join(missing['lost_label_batches'])}",
+                f"no peer has them, so {RESTORE_ADVICE}; to give them up, stop the node, and delete "
+                "uploads.sqlite and those batches' folders in objects/labels",
+            )
+        if lost := missing.get("lost", 0) - labels:
             yield warning(
                 "lost uploads",
                 f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
@@ -37,7 +45,7 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
 def _published_files(missing: Mapping[str, Any]) -> DoctorFinding:
     name, found = "published files", f"this node lacks {missing['count']:,} of the published files"
     if not missing["count"]:
-        return good(name, "none is missing")
+        return good(name, "no image is missing" if missing.get("lost_labels") else "none is missing")
     if missing["unavailable"]:
         return warning(
             name,

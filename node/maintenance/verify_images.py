@@ -12,7 +12,8 @@ from ...consensus.base.exit_codes import CodedError, ExitCode
 from ...media.files.image_finder import join_names
 from ..image_store.combined_store import FETCHED
 from ..image_store.damaged_uploads import DamagedUploads
-from ..image_store.hashed_files import HashedFiles, read_checked
+from ..image_store.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
+from ..image_store.label_files import FOLDER as LABELS_FOLDER
 from ..settings.data_dir import DataDir
 from .backups.non_store_files import image_store_of
 from .progress import Progress, with_progress
@@ -47,11 +48,31 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
         raise ImageDamage(
             f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}; {advice}"
         )
+    _check_labels(layout.objects / LABELS_FOLDER, report, progress)
     aside.load()
     if waiting := sorted(digest.hex() for digest in aside.digests if digest not in uploads):
         report.not_checked.append(f"damaged uploads that wait in {aside.folder}: {join_names(waiting)}")
     if bucket := image_store_of(layout):
         report.not_checked.append(f"the uploaded images in {bucket}, which the node checks as it reads them")
+
+
+def _check_labels(folder: Path, report: VerifyReport, progress: Progress) -> None:
+    """Check the files of published labels. A damaged one stays in place until its author's upload replaces it."""
+    paths = sorted(folder.glob("*/" + "[0-9a-f]" * NAME_CHARACTERS))
+    damaged = [
+        path.parent.name
+        for path in with_progress(paths, progress, "published labels", len(paths))
+        if read_checked(path, bytes.fromhex(path.name)) is None
+    ]
+    if damaged:
+        raise ImageDamage(
+            f"the chain is intact, but the published labels of these batches are damaged: {join_names(damaged)}; "
+            "no peer has them, so restore a backup, or start the node and have their author submit them again"
+        )
+    if paths:
+        report.note(
+            Level.BODIES, "published labels: hash", len(paths), sum(path.stat().st_size for path in paths)
+        )
 
 
 def _find_damaged(files: HashedFiles, what: str, report: VerifyReport, progress: Progress) -> list[bytes]:

@@ -1,7 +1,13 @@
 """Which file of labels a node accepts, and when it stops serving it or deletes it."""
 
 import asyncio
+import shutil
+import sqlite3
+from contextlib import closing
+from dataclasses import asdict
 from io import BytesIO
+
+import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import StageType
@@ -9,6 +15,7 @@ from facechain.consensus.payloads import Retract, Stage
 from facechain.consensus.statement import group_id
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
 from facechain.node.api import upload_cleanup
+from facechain.node.maintenance.doctor_status_checks import examine_status
 from support.api import TOKEN, serve
 from support.chain import STRANGER, SUBMITTER
 from support.file_requests import Authors, ask, offer, shows
@@ -139,3 +146,43 @@ async def test_pending_batch_has_its_labels_as_a_download_and_only_strays_are_sw
             if expected:  # the batch's labels stay before and after its block
                 await served.node.seal(1)
         assert context.objects.files.labels.batches() == [batch.id]
+
+
+async def lost_labels(node):
+    """Return what `doctor` says about lost files, after the node has looked at its own."""
+    upkeep = node.node.hub.images.upkeep
+    await upkeep.survey()
+    missing = await upkeep.count()
+    assert missing.lost == missing.lost_labels
+    findings = examine_status({"missing_files": asdict(missing)})
+    return [finding.found for finding in findings if finding.name.startswith("lost")]
+
+
+@pytest.mark.parametrize("fault", ["lost", "damaged", "listed by 0.7.0"])
+async def test_lost_labels_are_reported_until_they_are_back_or_withdrawn(tmp_path, fault, capsys):
+    authors = Authors()
+    stage, batch = labelled(authors, SUBMITTER, PICTURES[:1])
+    async with live_node(tmp_path, authors.genesis) as node:
+        await authors.mine(node, stage, batch)
+        assert (await labels(node, batch, LABELS))[0] == 201
+        assert await lost_labels(node) == []
+    (file,) = tmp_path.glob("objects/labels/*/*")
+    if fault == "lost":
+        shutil.rmtree(tmp_path / "objects/labels")
+    else:
+        file.write_bytes(LABELS.upper())
+        assert await asyncio.to_thread(run, ["db", "verify", "--data-dir", str(tmp_path)]) == 2
+        assert "published labels of these batches are damaged" in capsys.readouterr().err
+    if fault == "listed by 0.7.0":
+        with closing(sqlite3.connect(tmp_path / "uploads.sqlite")) as database:
+            database.execute("DROP TABLE labels")
+    async with live_node(tmp_path, authors.genesis) as node:
+        (found,) = await lost_labels(node)
+        assert batch.id.hex() in found
+        assert [(await labels(node, batch, data))[0] for data in (None, LABELS, None)] == [404, 201, 200]
+        assert await lost_labels(node) == []
+        file.unlink()
+        assert await lost_labels(node) == [found]
+        withdrawal = Retract(target=batch.id, record=None, reason="")
+        await authors.mine(node, authors.builder.statement(SUBMITTER, withdrawal))
+        assert await lost_labels(node) == []

@@ -115,7 +115,7 @@ def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
     counts = missing or {"count": math.nan, "unavailable": math.nan, "lost": math.nan}
     yield gauge("objects_missing", "Published files that this node lacks", counts["count"])
     yield gauge("objects_unavailable", "Missing files that no peer had either", counts["unavailable"])
-    yield gauge("objects_lost", "Uploads that have vanished and are not back yet", counts["lost"])
+    yield gauge("objects_lost", "Uploaded images and labels that are lost and not back yet", counts["lost"])
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:

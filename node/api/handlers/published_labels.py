@@ -9,10 +9,10 @@ from aiohttp import web
 
 from ....consensus.payloads import Stage
 from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import Publication
+from ....consensus.withhold_or_erase_requests import FileState, Publication
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
-from ...image_store.label_status import has_erased_image, is_any_withdrawn, parts_of
+from ...image_store.label_status import parts_of, why_not_kept
 from ...proofs.file_serving_status import BatchChoice
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, batch_not_found
@@ -85,9 +85,10 @@ def _decide(
     publication = BatchChoice.of(chain, header, waiting.get(header.batch.model)).publication
     if recorded is None or publication is not Publication.PUBLISHED:
         raise ApiProblem(404, "labels-not-published", f"batch {batch.hex()} has no published labels")
-    if has_erased_image(chain, snapshot.files, parts):
+    gone = why_not_kept(chain, snapshot.files, parts, header.batch.clustering)
+    if gone is FileState.ERASED:
         raise ApiProblem(410, "erased", "an image of the batch was erased, so nodes keep none of its labels")
-    if is_any_withdrawn(chain, (*parts, header.batch.clustering)):
+    if gone is FileState.WITHDRAWN:
         text = "the batch or its clustering stage was withdrawn, so nodes no longer hand out its labels"
         raise ApiProblem(410, "withdrawn", text)
     return first, recorded

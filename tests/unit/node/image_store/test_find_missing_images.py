@@ -1,5 +1,7 @@
 """Which images of a chain are missing, and which fetched ones have to go."""
 
+from pathlib import Path
+
 import pytest
 
 from facechain.consensus.payloads import Retract
@@ -103,3 +105,17 @@ def test_after_a_reorganisation_only_images_that_are_registered_or_wait_stay(pla
     place.mine(parent=side)
     place.missing.forget([left], [waits])
     assert [name in place.folders for name in (*lost, *kept, *waiting)] == [False, True, True]
+
+
+def test_withdrawn_and_hidden_uploads_are_not_reported_as_lost(place):
+    batch, files = place.batch(3)
+    place.mine(batch)
+    place.mine(place.builder.statement(SUBMITTER, Retract(target=batch.id, record=0, reason="")))
+    hide(place.hidden, files[1])
+    uploaded = place.folders.uploaded
+    uploaded.open()
+    for name in files:
+        uploaded.write(name, b"x")
+        Path(uploaded.path(name)).unlink()
+    list(uploaded.survey())
+    assert (uploaded.listed.lost_count, list(place.missing.lost_uploads())) == (3, [files[2:]])
