@@ -18,7 +18,7 @@ from facechain.node.client import (
     verify_batch_proof,
 )
 from support.api_thread import ApiThread
-from support.chain import PRODUCER
+from support.chain import PRODUCER, SUBMITTER
 from support.portrait_batches import checkpoint, photograph, portrait, put, register
 from support.relay import refusal, relay
 
@@ -186,6 +186,19 @@ def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client,
         "you should delete them: 00000003.png"
         in restore_batch(FACES / "batch.fcproof", Path("before"), network=network).warnings[-1]
     )
+
+
+def test_older_proof_brings_no_erased_image_back(keeper, client):
+    batch = register(keeper, BATCH, 2)
+    checkpoint(keeper)
+    client.fetch(batch.group, FACES)
+    older = Path("older.fcproof")
+    older.write_bytes((FACES / "batch.fcproof").read_bytes())
+    client.erase(FACES / "images/00000001.png", key=SUBMITTER, wait=1)
+    checkpoint(keeper)
+    client.fetch(batch.group, FACES)
+    restore_batch(older, FACES, network=keeper.genesis.network_id.hex())
+    assert [path.name for path in (FACES / "images").iterdir()] == ["00000000.png"]
 
 
 def contents(folder):
