@@ -203,21 +203,18 @@ class SubmissionReporter:
         for warning in receipt.warnings:
             self._warn(warning)
         self._on_receipt(receipt)
-        objects = receipt.objects
-        if objects.get("failed"):
+        upload = receipt.upload
+        if upload.failed:
             from ...node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
 
-            retry = (
-                ""
-                if SUBMIT_LIST_AGAIN in objects["skipped"]
-                else ". To try again, run `facechain submit --resume`"
-            )
+            has_advice = SUBMIT_LIST_AGAIN in (upload.skipped or "")
+            retry = "" if has_advice else ". To try again, run `facechain submit --resume`"
             say(
-                f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
+                f"warning: {upload.failed} of the files were not uploaded: {upload.skipped}. "
                 f"Their registration is not affected{retry}"
             )
-        if objects.get("not_shared"):
+        if upload.not_shared:
             say(
-                f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
+                f"note: only this node will serve {upload.not_shared} of the files: nodes do not pass on files over 4 MiB"
             )
         return receipt

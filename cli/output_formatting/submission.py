@@ -6,6 +6,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from ...node.client.base.links import is_local_link
+from ...node.client.submitting.upload_result import UploadState
 from ..common.output import columns, facts
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[
 
 
 def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
-    objects = receipt.objects
+    upload = receipt.upload
     if receipt.title is not None:
         key = f"key {receipt.author.hex()[:12]}…"
         yield "title", receipt.title
@@ -50,12 +51,12 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         yield "published as", _PUBLISHED_AS[receipt.publication]
     yield "receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level
     yield "confirmations", receipt.confirmations
-    skipped = f"{objects['failed']} not uploaded" if objects.get("failed") else objects.get("skipped")
-    yield "images held by the node", f"{objects['sent']}{f' ({skipped})' if skipped else ''}"
-    if "references" in objects:
-        yield "references held by the node", objects["references"]
-    if "labels" in objects:
-        yield "labels held by the node", "yes" if objects["labels"] == "held" else "no"
+    skipped = f"{upload.failed} not uploaded" if upload.failed else upload.skipped
+    yield "images held by the node", f"{upload.sent}{f' ({skipped})' if skipped else ''}"
+    if upload.references is not None:
+        yield "references held by the node", upload.references
+    if upload.labels is not None:
+        yield "labels held by the node", "yes" if upload.labels_state is UploadState.HELD else "no"
     if receipt.missing:
         yield "missing", ", ".join(receipt.missing)
     if receipt.link is not None:
@@ -71,7 +72,7 @@ def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
     if receipt.link is None or receipt.publication != "published":
         return []
     needs = [] if receipt.confirmations else ["it is in a block"]
-    if not (receipt.objects["sent"] or receipt.can_regenerate):
+    if not (receipt.upload.sent or receipt.can_regenerate):
         needs.append("its files are uploaded")
     once = f", once {' and '.join(needs)}" if needs else ""
     return ["", f"To fetch it{once}:", f"  facechain fetch {shlex.quote(receipt.link)}"]

@@ -180,9 +180,11 @@ def run_rounds(
     verbose: bool = False,
 ) -> None:
     """Make batches in `out` until the schedule ends, and print a line for each."""
+    from ...gan.batch.only_copy import read_contents
     from ...gan.batch.rounds import ProducerNode, RoundsFolder
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.outbox_pruning import OutboxPruner, kept_back_batches
+    from ...node.client.submitting.deletion import FolderGuard
+    from ...node.client.submitting.outbox_pruning import OutboxPruner
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(
@@ -198,11 +200,13 @@ def run_rounds(
     if deliver is not None:
         target, outbox = deliver.target, deliver.submitter.outbox
         pruner = OutboxPruner(outbox=outbox, is_own=node.folder.is_round)
+        guard = FolderGuard(outbox=outbox, read_contents=partial(read_contents, seeds=producer.seeds))
         node = replace(
             node,
             check_model=partial(check_model, producer, target, deliver.submitter.key.public),
-            uploads=deliver.submitter.options.get("upload", True),
-            kept_back=partial(kept_back_batches, outbox),
+            reasons_to_keep=lambda folders: ask_node(
+                target.api, target.data_dir, partial(guard.reasons_to_keep, folders=folders)
+            ),
             on_deleted=partial(ask_node, target.api, target.data_dir, pruner.prune),
         )
     for finished in node.run():

@@ -2,15 +2,18 @@
 
 Anyone can regenerate the built-in portraits from the chain, with the same pixels on every machine. That holds for no
 other generator, and neither for signatures nor for labels.
+
+Whether a batch may be deleted also depends on what was delivered, so `node.client.submitting.deletion` decides that.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...media.dataset.layout import BATCH_FILE, IMAGES, PUBLISHED_LABELS_FILE
+from ...media.dataset.layout import BATCH_FILE, IMAGES
 from ...media.errors import FileRejected
 from ...media.formats.chunks import png_chunks
 from ...media.portraits.recipe import PORTRAITS_SHA256
@@ -20,6 +23,17 @@ from ..provenance_records import StageRecord
 
 if TYPE_CHECKING:
     from .description import BatchDescription
+    from .seed_store import SeedStore
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchContents:
+    """Says how the images of a batch folder could be made again."""
+
+    loss: str | None
+    """What others cannot regenerate from the chain, or None if they can regenerate the files exactly."""
+    is_seed_kept: bool
+    """Whether the author's data directory has the seed."""
 
 
 def loss_of_planned(description: BatchDescription) -> str | None:
@@ -27,16 +41,18 @@ def loss_of_planned(description: BatchDescription) -> str | None:
     options = description.options
     if not options.public:
         return None
-    return _loss(
+    loss = _loss(
         is_portraits=description.generator_sha256 == PORTRAITS_SHA256.hex(),
         names_other_model=options.model_statement is not None,
         is_marked="--mark" in description.additions,
-        has_labels=options.publish_labels and "--expression" in description.additions,
     )
+    if loss is None and options.publish_labels and "--expression" in description.additions:
+        return "the labels of --publish-labels"
+    return loss
 
 
-def loss_of_folder(folder: Path) -> tuple[bytes, str] | None:
-    """Return the manifest's hash of a public batch folder and what cannot be regenerated, or None if nothing is lost."""
+def read_contents(folder: Path, seeds: SeedStore) -> BatchContents:
+    """Find out how a folder's images could be made again. Of a damaged folder, nothing is assumed."""
     with suppress(OSError, ProducerError, FileRejected, KeyError, TypeError, ValueError, StopIteration):
         batch = read_document(folder / BATCH_FILE) or {}
         details = dict(item for stage in batch["stages"] for item in StageRecord.from_json(stage).details)
@@ -45,18 +61,15 @@ def loss_of_folder(folder: Path) -> tuple[bytes, str] | None:
             is_portraits=details.get("checkpoint_sha256") == PORTRAITS_SHA256.hex(),
             names_other_model=all(stage["label"] != batch["model"] for stage in batch["stages"]),
             is_marked=any(chunk.name == b"caBX" for chunk in png_chunks(image)),
-            has_labels=(folder / PUBLISHED_LABELS_FILE).exists(),
         )
-        if batch["public"] and loss is not None:
-            return bytes.fromhex(batch["manifest_sha256"]), loss
-    return None
+        seed = seeds.private_seed(bytes.fromhex(details.get("seed_commitment", "")))
+        return BatchContents(loss=loss, is_seed_kept=seed is not None)
+    return BatchContents(loss="the images of a damaged folder", is_seed_kept=False)
 
 
-def _loss(*, is_portraits: bool, names_other_model: bool, is_marked: bool, has_labels: bool) -> str | None:
+def _loss(*, is_portraits: bool, names_other_model: bool, is_marked: bool) -> str | None:
     if not is_portraits:
         return "the images of a generator other than portraits"
     if names_other_model:  # others find the generator through that stage alone
         return "images under --model-statement, which need not name the generator,"
-    if is_marked:
-        return "the Content Credentials of --mark"
-    return "the labels of --publish-labels" if has_labels else None
+    return "the Content Credentials of --mark" if is_marked else None

@@ -15,10 +15,11 @@ import gc
 import re
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
@@ -33,7 +34,6 @@ from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord
 from .imagestore import ImageStore
-from .only_copy import loss_of_folder
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder
 
@@ -45,6 +45,8 @@ RETRY_SECONDS_MIN: Final = 1.0
 RETRY_SECONDS_MAX: Final = 30.0
 REMINDER_SECONDS: Final = 600.0
 """How often a failure is reported while it lasts."""
+SPARED_AT_ONCE: Final = 8
+"""How many of the spared folders are checked again at a time, so that rounds do not get slower as they add up."""
 
 _PASSING_ERRNOS: Final = frozenset(
     {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.ENFILE, errno.ESTALE}
@@ -124,35 +126,26 @@ class RoundsFolder:
     def save_generator(self, digest: str | None) -> None:
         self._save(generator_sha256=digest)
 
-    def only_copies(self) -> list[str]:
-        """Return the names of the rounds that were delivered without files and cannot be regenerated."""
-        names = (read_document(self.path / STATE_FILE) or {}).get("only_copies")
-        return list(map(str, names)) if isinstance(names, list) else []
-
-    def note_only_copy(self, folder: Path) -> None:
-        self._save(only_copies=sorted({*self.only_copies(), folder.name}))
-
     def _save(self, **changes: object) -> None:
         content = canonical_json(
             {**(read_document(self.path / STATE_FILE) or {}), "format": FORMAT, **changes}
         )
         write_file(self.path / STATE_FILE, content, durability=Durability.NAME)
 
-    def delete_up_to(
-        self, last: int, store: ImageStore | None, spares: Callable[[Path], bool] = lambda _: False
-    ) -> None:
-        """Delete the folders of the rounds up to `last`, and their images in `store`, except those that `spares` names.
+    def rounds_up_to(self, last: int) -> list[Path]:
+        """Return the folders of the rounds up to `last`, without those that the user has moved elsewhere and linked."""
+        folders = (self.of_round(number) for number in self.numbers() if number <= last)
+        return [folder for folder in folders if folder.is_dir() and not folder.is_symlink()]
+
+    def delete(self, folders: Iterable[Path], store: ImageStore | None) -> None:
+        """Delete the folders of some rounds, and their images in `store`.
 
         A folder loses its name first, so that no kill leaves a part of a batch that looks like a whole one.
         """
         deleting = self.path / DELETING_FOLDER
         if deleting.exists():
             shutil.rmtree(deleting)
-        for folder in (self.of_round(number) for number in self.numbers() if number <= last):
-            if folder.is_symlink() or not folder.is_dir():  # the user has moved the batch elsewhere
-                continue
-            if spares(folder):
-                continue
+        for folder in filter(Path.exists, folders):
             if store is not None:
                 with suppress(FileNotFoundError, DecodeError):
                     store.remove(_records(folder).file_hashes())
@@ -191,10 +184,8 @@ class ProducerNode(Generic[ReceiptT]):
     """The number of the last round. Those of earlier runs count, so that a restart does not raise the limit."""
     keep: int | None = None
     """How many delivered batches to keep, or None for all."""
-    uploads: bool = True
-    """Whether `deliver` sends the files."""
-    kept_back: Callable[[], Mapping[bytes, bool]] = dict
-    """Says for the public batches that the outbox knows, by manifest hash, whether their files were never sent."""
+    reasons_to_keep: Callable[[Sequence[Path]], Mapping[Path, str]] | None = None
+    """Returns those of some delivered folders that must not be deleted, each with the reason. `keep` needs it."""
     on_deleted: Callable[[], object] = lambda: None
     """Called whenever `keep` has been applied."""
     passing_errors: tuple[type[Exception], ...] = ()
@@ -202,7 +193,8 @@ class ProducerNode(Generic[ReceiptT]):
     on_wait: Callable[[Exception], object] = lambda _: None
     clock: Callable[[], float] = time.monotonic
     sleep: Callable[[float], object] = time.sleep
-    _spared: set[Path] = field(default_factory=set)
+    _spared: dict[Path, str] = field(default_factory=dict)
+    """The folders that `keep` has left, with the reason. The one that was checked last comes last."""
 
     def run(self) -> Iterator[Round[ReceiptT]]:
         """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
@@ -226,11 +218,11 @@ class ProducerNode(Generic[ReceiptT]):
         out, receipt = self.folder.of_round(number), None
         if not (was_written := out.exists()):
             self._patiently(self.check_model)
+            if self._spared:  # a node that was down answers now, and the new batch may need the space
+                self._delete_old(number - 1)
         began = self.clock()
         self._patiently(partial(self._make, out))
         if self.deliver is not None:
-            if not self.uploads and loss_of_folder(out):  # a later run may have another outbox
-                self._patiently(partial(self.folder.note_only_copy, out))
             try:
                 receipt = self._patiently(partial(self.deliver, out))
             except FileRejected as error:
@@ -278,23 +270,33 @@ class ProducerNode(Generic[ReceiptT]):
             return
 
     def _delete_old(self, delivered: int) -> None:
-        if self.keep is not None and self.deliver is not None:
-            spares = partial(self._is_only_copy, cache(self.kept_back))
-            self._patiently(
-                partial(self.folder.delete_up_to, delivered - self.keep, self.producer.store, spares)
-            )
-            self.on_deleted()
+        """Apply `keep`. Folders that were spared before take turns to be checked again."""
+        if self.keep is None or self.reasons_to_keep is None:
+            return
+        old = self._patiently(partial(self.folder.rounds_up_to, delivered - self.keep))
+        for gone in self._spared.keys() - old:
+            del self._spared[gone]
+        due = [folder for folder in old if folder not in self._spared]
+        while True:
+            again = list(islice(self._spared, SPARED_AT_ONCE))
+            asked = [*again, *due]
+            reasons = self.reasons_to_keep(asked) if asked else {}
+            deletable = [folder for folder in asked if folder not in reasons]
+            self._patiently(partial(self.folder.delete, deletable, self.producer.store))
+            self._note_spared(asked, reasons)
+            if all(folder in reasons for folder in again):
+                break
+            due = []
+        self.on_deleted()
 
-    def _is_only_copy(self, kept_back: Callable[[], Mapping[bytes, bool]], folder: Path) -> bool:
-        """Return whether a run with other options made a batch that no node has, and that cannot be regenerated."""
-        loss = None if folder in self._spared else loss_of_folder(folder)
-        if loss and kept_back().get(loss[0], folder.name in self.folder.only_copies()):
-            self._spared.add(folder)
-            self.producer.on_message(
-                f"warning: --keep leaves {folder}, which was not uploaded: {loss[1]} cannot be regenerated exactly. "
-                "Upload it with `facechain submit`, or delete it yourself"
-            )
-        return folder in self._spared
+    def _note_spared(self, asked: Iterable[Path], reasons: Mapping[Path, str]) -> None:
+        for folder in asked:
+            before, reason = self._spared.pop(folder, None), reasons.get(folder)
+            if reason is None:
+                continue
+            self._spared[folder] = reason
+            if reason != before:
+                self.producer.on_message(f"warning: --keep leaves {folder}, because {reason}")
 
     def _patiently(self, step: Callable[[], ResultT]) -> ResultT:
         """Repeat `step` at growing intervals for as long as it fails for a reason that can pass."""

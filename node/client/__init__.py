@@ -79,6 +79,7 @@ if TYPE_CHECKING:
     from .submitting.erasure import ErasureReceipt
     from .submitting.planning import BatchPlan
     from .submitting.submitter import ResumedBatch
+    from .submitting.upload_result import UploadResult, UploadState
     from .synchronous import NodeClient
 
 __all__ = [
@@ -146,6 +147,8 @@ __all__ = [
     "TrustMarkReader",
     "UnreachableError",
     "Upgrades",
+    "UploadResult",
+    "UploadState",
     "UsageError",
     "read_key",
     "read_link",
@@ -198,6 +201,7 @@ _MODULES = {
     ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",
     ".submitting.submitter": "ResumedBatch",
+    ".submitting.upload_result": "UploadResult UploadState",
     ".synchronous": "NodeClient",
 }
 """The exported names, by the module that defines them. Imports are lazy, since every command loads this package."""

@@ -321,6 +321,39 @@ def test_keep_spares_the_only_copy_after_the_outbox_was_lost(produce, data_dir):
     assert folders() == ["batch-000001"]
 
 
+def test_round_waits_for_labels_that_the_node_refuses(produce, clock, tmp_path):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ImageFileStore, "keep_labels", disk_full)
+        clock.actions = [patch.undo]
+        (made,), log = produce("--batches", "1", "--keep", "0", "--expression", "--publish-labels")
+    assert "trying again: the published labels of out/batch-000001 were not uploaded" in log
+    assert (made["receipt"]["objects"], folders()) == ({"sent": 4, "labels": "held"}, [])
+    assert len(list(tmp_path.glob("objects/labels/*/*"))) == 1
+
+
+def test_keep_believes_the_node_and_not_an_old_receipt(produce, tmp_path, silent):
+    produce("--batches", "1")
+    assert "could not be confirmed" in produce("--batches", "1", "--keep", "0", "--api", silent)[1]
+    (lost := next(tmp_path.glob("objects/??/*"))).unlink()
+    _, log = produce("--batches", "2", "--keep", "0")  # the round sends the file again
+    assert (log.count("its files are missing on the node"), lost.exists(), folders()) == (1, True, [])
+
+
+def test_keep_leaves_a_public_folder_that_was_registered_privately(produce):
+    produce("--batches", "1", "--no-submit")
+    _, log = produce("--batches", "2", "--keep", "0", "--private")
+    assert (log.count("its seed is not in this data directory"), folders()) == (1, ["batch-000001"])
+
+
+def test_unfinished_batch_stays_in_the_outbox_without_its_folder(produce, capsys, monkeypatch):
+    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 0)
+    produce("--batches", "1")
+    assert failure(capsys, "submit", "--batch", "out/batch-000001", "--key", "stranger")[0] == 5
+    produce("--batches", "1", "--keep", "0")
+    assert folders() == []
+    assert [row["key"] for row in output(capsys, "outbox", "list")] == ["stranger"]
+
+
 @pytest.mark.parametrize("options", [("--encrypt",), ("--model-statement", "ab" * 32)])
 def test_keep_refuses_portraits_that_nobody_else_could_get(capsys, options):
     command = ("produce", *COMMAND[3:], "--generator", "portraits", "--batches", "1", "--keep", "0")

@@ -8,13 +8,16 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import Role
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.node import http_server
 from facechain.node.client import AsyncNodeClient, NodeClient
-from support.chain import PRODUCER, SUBMITTER
+from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.commands import output, report
 from support.forms import FORMS
+from support.portrait_batches import put
 from support.relay import refusal, relay
+from support.statements import revoke
 from support.submitting import images, serve
 
 pytestmark = pytest.mark.usefixtures("keeper")
@@ -275,3 +278,43 @@ def test_resume_uploads_labels_that_the_quota_kept_out(batch, keeper, monkeypatc
         (resumed,) = node.resume(key=SUBMITTER)
         assert resumed.receipt.objects == {"sent": 3, "labels": "held"}
         assert node.resume(key=SUBMITTER) == []
+
+
+def test_resume_sends_labels_that_the_node_has_lost(batch, tmp_path):
+    submit(batch)
+    shutil.rmtree(tmp_path / "objects/labels")
+    with NodeClient() as node:
+        assert [item.receipt.upload.labels for item in node.resume(key=SUBMITTER)] == ["held"]
+    assert len(list(tmp_path.glob("objects/labels/*/*"))) == 1
+
+
+def rotate(capsys, keeper):
+    output(capsys, "key", "new", "next", "--no-passphrase")
+    output(capsys, "key", "rotate", "next", "--key", "sam", "--wait", "1")
+    keeper.seal(2)
+
+
+@pytest.mark.parametrize("has_outbox", [True, False])
+def test_rotated_key_sends_lost_labels_to_the_first_registration(batch, keeper, capsys, data_dir, has_outbox):
+    first, named = submit(batch), (batch / "registration.json").read_text()
+    rotate(capsys, keeper)
+    shutil.rmtree("objects/labels")
+    if not has_outbox:
+        shutil.rmtree(data_dir / "outbox")
+    again = output(capsys, "submit", "--batch", "batch", "--key", "next")
+    assert (again["link"], again["resubmission"], again["author"]) == (first.link, True, first.author.hex())
+    assert (batch / "registration.json").read_text() == named
+    assert "person" in fetch(capsys, first)["labels"]
+
+
+@pytest.mark.parametrize("fate", ["withdrawn", "disputed"])
+def test_rotated_key_registers_a_batch_anew_that_no_longer_counts(batch, keeper, capsys, fate):
+    first = submit(batch)
+    if fate == "withdrawn":
+        output(capsys, "retract", first.batch.hex(), "--key", "sam", "--reason", "a slip", "--wait", "1")
+    rotate(capsys, keeper)
+    if fate == "disputed":
+        put(keeper, revoke(Role.SUBMITTER, SUBMITTER, suspect_since=1), key=ADMIN)
+        keeper.seal(2)
+    again = output(capsys, "submit", "--batch", "batch", "--key", "next")
+    assert (again["resubmission"], again["objects"]["labels"]) == (False, "held")

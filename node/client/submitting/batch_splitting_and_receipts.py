@@ -13,6 +13,7 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from ..base.responses import Receipt
+from .upload_result import UploadResult
 
 if TYPE_CHECKING:
     from ....consensus.image_records import Records
@@ -283,6 +284,11 @@ class SubmissionReceipt:
         if self.missing:
             return None
         return self.parts[0].id if len(self.parts) == 1 else self.group
+
+    @property
+    def upload(self) -> UploadResult:
+        """What was delivered of the image files and the labels. It has the content of `objects`."""
+        return UploadResult.from_json(self.objects)
 
     @property
     def missing(self) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -47,6 +48,7 @@ from .thumbnails_and_privacy_warnings import (
     publication_of,
     send_references,
 )
+from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
 from .withdrawn_models import check_models, known_stages, named_stages
 
 if TYPE_CHECKING:
@@ -73,12 +75,11 @@ number.
 SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """A node's error codes for a statement with the wrong sequence number, which is then signed again."""
 
-KEPT_BACK: Final = "not asked for"
-"""The reason in a receipt for files that the user chose not to upload."""
-
 OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the same images, so fetch or audit this one by its link"
 
 RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
+
+_INTERRUPTED: Final = "the upload was interrupted"
 
 pause = asyncio.sleep
 """The sleep function used between polls, which tests replace."""
@@ -155,10 +156,10 @@ class BatchDelivery:
             raise
         finally:
             await in_thread(self._save_receipt)
-        if self.draft.sealed and self._objects.get("failed"):
+        if self.draft.sealed and self._upload.failed:
             raise RefusedError(
-                f"{self._objects['failed']} of the encrypted files were not uploaded, so viewers cannot open "
-                f"them: {self._objects['skipped']}"
+                f"{self._upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
+                f"them: {self._upload.skipped}"
             )
         return self._update_receipt()
 
@@ -222,7 +223,7 @@ class BatchDelivery:
         )
         # A run that was killed leaves no receipt.
         self._was_signed = self._group.statement(self._part_items[0].slot) is not None
-        self._objects: dict[str, Any] = dict(before["objects"]) if before else {"sent": 0}
+        self._upload = UploadResult.from_json(before["objects"]) if before else UploadResult()
         self._update_receipt()
 
     def _bind_to_network(self, genesis: Genesis) -> Draft:
@@ -254,7 +255,7 @@ class BatchDelivery:
             images=sum(item.images for item in self._part_items),
             stages=self._stage_items,
             parts=self._part_items,
-            objects=self._objects,
+            objects=self._upload.to_json(),
             left_out=() if self._folder is None else self._folder.omitted,
             warnings=(*(() if self._folder is None else self._folder.warnings), *self._warnings),
             title=self.draft.title,
@@ -518,13 +519,13 @@ class BatchDelivery:
     async def _send_objects(self) -> None:
         draft = self.draft
         # The draft has the choice of the first submission, and a later one may have changed it.
-        was_wanted = self._objects.get("skipped") != KEPT_BACK and (
-            draft.with_objects or self._objects != {"sent": 0}
-        )
+        was_wanted = draft.with_objects
+        if self._upload.is_begun:
+            was_wanted = self._upload.files_state is not UploadState.KEPT_BACK
         wanted = was_wanted if self._with_objects is None else self._with_objects
         leaves = draft.public or draft.sealed
         if not leaves or not wanted:
-            self._objects = {"sent": 0, "skipped": KEPT_BACK if leaves else "a private batch"}
+            self._upload = UploadResult(skipped=KEPT_BACK if leaves else PRIVATE)
             return
         erased = frozenset(await in_thread(self._erased))
         erased = erased.union(
@@ -533,16 +534,13 @@ class BatchDelivery:
         is_repeat = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
         if draft.publication is Publication.UNPUBLISHED:
             files = frozenset(self._group.records().file_hashes()) - erased
-            self._objects = await send_references(
+            sent = await send_references(
                 self._client, draft, files, self._folder, self._author(), is_repeat=is_repeat
             )
+            self._upload = UploadResult.from_json(sent)
             return
-        self._objects = {
-            "sent": 0,
-            "failed": self._update_receipt().images,
-            "skipped": "the upload was interrupted",
-        }
-        self._objects = await send_objects(
+        self._upload = UploadResult(failed=self._update_receipt().images, skipped=_INTERRUPTED)
+        sent = await send_objects(
             self._client,
             draft,
             self._group.records(),
@@ -552,6 +550,7 @@ class BatchDelivery:
             erased=erased,
             is_repeat=is_repeat,
         )
+        self._upload = UploadResult.from_json(sent)
         await self._send_labels(erased)
 
     async def _send_labels(self, erased: frozenset[bytes]) -> None:
@@ -559,16 +558,17 @@ class BatchDelivery:
         recorded, first = self.draft.published_labels, self._part_items[0].id
         if recorded is None or first is None:
             return
-        from . import label_upload
+        from .label_upload import send_labels
 
-        images, result = self._objects, {"labels": label_upload.ERASED}
+        images = self._upload
         if erased.isdisjoint(self._group.records().file_hashes()):
-            self._objects = images | label_upload.INTERRUPTED
+            self._upload = replace(images, labels=f"not uploaded, because {_INTERRUPTED}", labels_failed=True)
             folder = Path(self.draft.path) if self._folder is None else self._folder.path
-            result = await label_upload.send_labels(self._client, first, recorded, folder)
-        self._objects = images | result
-        if result["labels"] != label_upload.HELD:
-            self._warnings.append(f"the published labels were {result['labels']}")
+            self._upload = await send_labels(self._client, first, recorded, folder, images)
+        else:
+            self._upload = replace(images, labels=LABELS_ERASED)
+        if self._upload.labels_state is not UploadState.HELD:
+            self._warnings.append(f"the published labels were {self._upload.labels}")
 
     def _content_key(self) -> bytes:
         from ...keys.image_encryption import content_key

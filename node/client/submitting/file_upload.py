@@ -10,8 +10,9 @@ stop the others; a failure of the node does. Either is reported in the result an
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -22,6 +23,7 @@ from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused, NotANode
+from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
     from ....consensus.image_records import Records
@@ -69,12 +71,7 @@ async def send_objects(
     """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
 
     Files whose hashes are in `erased` are left out. If the batch was registered before (`is_repeat`), so are
-    those that were erased or withdrawn since. Of the returned summary, only the first key is always present:
-
-    - `sent`: the number of the batch's files that the node now has.
-    - `failed`: the number that it still lacks.
-    - `skipped`: the reason why it lacks them.
-    - `not_shared`: the number of uploaded files that are too large for nodes to pass on to each other.
+    those that were erased or withdrawn since. Return an `UploadResult` as JSON.
     """
     unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
     upload = _Upload(client, len(unique), on_progress)
@@ -98,7 +95,7 @@ async def send_objects(
             await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
     except ClientError as error:
         if error.message.startswith("objects-disabled") and content_key is None:  # retrying cannot help
-            return {"sent": 0, "skipped": error.diagnostics()}
+            return UploadResult(skipped=error.diagnostics()).to_json()
         upload.stop(error)
     await upload.recount(unique)
     return upload.result()
@@ -143,6 +140,22 @@ async def removed_files(client: NodeApi, digests: frozenset[bytes]) -> frozenset
     return frozenset(
         item.hash for item in found if item.file_state in {FileState.ERASED, FileState.WITHDRAWN}
     )
+
+
+async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState | None:
+    """Ask a node whether it has all these files now, apart from erased and withdrawn ones.
+
+    Return None for a node of release 0.1.0, which cannot be asked. Raises ClientError.
+    """
+    try:
+        missing = await client.missing_objects(digests)
+    except NotFoundError:  # the node stores no images
+        return UploadState.NOT_TAKEN
+    if missing is None:
+        return None
+    if missing and missing - await removed_files(client, missing):
+        return UploadState.FAILED
+    return UploadState.HELD
 
 
 async def read_again(draft: Draft) -> BatchFolder:
@@ -212,15 +225,15 @@ class _Upload:
                     self._sent = self._total - len(missing)
 
     def result(self) -> dict[str, Any]:
-        """Return the summary of the upload, as described in `send_objects`."""
-        result: dict[str, Any] = {"sent": self._sent}
+        """Return the summary of the upload, as `send_objects` does."""
+        result = UploadResult(sent=self._sent, not_shared=self._not_shared)
         reasons = [self._failure] if self._failure else []
         reasons += self._refused[:REFUSED_NAMED_MAX]
         if len(self._refused) > REFUSED_NAMED_MAX:
             reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
         if reasons and self._sent < self._total:
-            result |= {"failed": self._total - self._sent, "skipped": "; ".join(reasons)}
-        return result | ({"not_shared": self._not_shared} if self._not_shared else {})
+            result = replace(result, failed=self._total - self._sent, skipped="; ".join(reasons))
+        return result.to_json()
 
     async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
         while self._failure is None:

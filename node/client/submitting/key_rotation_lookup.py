@@ -54,10 +54,20 @@ async def advice_without_role(client: NodeApi, key: bytes) -> str:
     return f"ask an administrator to grant key {key.hex()} the role submitter"
 
 
+async def stolen_since(client: NodeApi, key: bytes) -> int | None:
+    """Return the block height from which a key's statements are disputed, or None if it was not revoked as stolen."""
+    heights = (role.suspect_since for role in await _roles(client, key))
+    return min((height for height in heights if height is not None), default=None)
+
+
 async def _role_intervals(client: NodeApi, key: bytes) -> list[tuple[int, int | None]]:
     """Return the ranges of heights in which a key has held any role. A range that has not ended ends with None."""
+    return [span for role in await _roles(client, key) for span in role.intervals]
+
+
+async def _roles(client: NodeApi, key: bytes) -> list[RoleHolding]:
     account = Fields.of("account", await client.get(f"/v1/accounts/{key.hex()}"))
-    return [span for entry in account.objects("entries") for span in RoleHolding.of(entry).intervals]
+    return [RoleHolding.of(entry) for entry in account.objects("entries")]
 
 
 async def _rotations(client: NodeApi, height: int) -> list[tuple[bytes, bytes]]:

@@ -2,51 +2,72 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
 from ....media.errors import FileRejected
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError
-from ..base.node_requests import NodeRefused
+from .upload_result import LABELS_HELD, LABELS_NOT_TAKEN, LABELS_REFUSED, UploadResult, UploadState
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
 
-HELD: Final = "held"
-ERASED: Final = "not uploaded, because an image of the batch was erased"
-INTERRUPTED: Final = {"labels": "not uploaded, because the upload was interrupted", "labels_failed": True}
+_STATES: Final = {
+    "object-not-available": UploadState.FAILED,
+    "erased": UploadState.NONE_DUE,
+    "withdrawn": UploadState.NONE_DUE,
+    "no-such-path": UploadState.NOT_TAKEN,
+    "method-not-allowed": UploadState.NOT_TAKEN,
+    "objects-disabled": UploadState.NOT_TAKEN,
+}
+"""What a node's error codes say about a batch's labels."""
 
 
-async def send_labels(client: NodeApi, batch: bytes, recorded: RecordedFile, folder: Path) -> dict[str, Any]:
+async def send_labels(
+    client: NodeApi, batch: bytes, recorded: RecordedFile, folder: Path, images: UploadResult
+) -> UploadResult:
     """Upload the labels in `folder` for the batch's first part, unless the node has them or says that they are gone.
 
-    Return the keys for the receipt's `objects`. `labels` is "held" or the reason why they are not. `labels_failed` is
-    there if `submit --resume` should try again.
+    Return the result of the upload of the `images`, with that of the labels added.
     """
     try:
         if await _lacks(client, batch):
             if (data := await in_thread(_read, folder, recorded)) is None:
                 reason = f"{PUBLISHED_LABELS_FILE} in {folder} is missing or changed"
-                return {"labels": f"not uploaded, because {reason}; restore it and submit the folder again"}
+                text = f"not uploaded, because {reason}; restore it and submit the folder again"
+                return replace(images, labels=text)
             await client.put_batch_labels(batch, data)
     except ClientError as error:
-        code = error.message.partition(":")[0]
-        if code in {"no-such-path", "objects-disabled"}:
+        if (state := _state_of(error)) is UploadState.NOT_TAKEN:
             advice = "submit the folder again to a node that stores images and is newer than release 0.6.0"
-            return {"labels": f"not uploaded, because this node takes no labels; {advice}"}
-        is_gone = isinstance(error, NodeRefused) and code in {"erased", "withdrawn"}
-        return {"labels": f"not uploaded: {error.message}"} | ({} if is_gone else {"labels_failed": True})
-    return {"labels": HELD}
+            return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
+        may_pass = state is not UploadState.NONE_DUE
+        return replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)
+    return replace(images, labels=LABELS_HELD)
+
+
+async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:
+    """Ask a node whether it has a batch's labels now. `batch` is the id of the first part."""
+    try:
+        await client.batch_labels(batch)
+    except ClientError as error:
+        return _state_of(error)
+    return UploadState.HELD
+
+
+def _state_of(error: ClientError) -> UploadState:
+    return _STATES.get(error.message.partition(":")[0], UploadState.UNKNOWN)
 
 
 async def _lacks(client: NodeApi, batch: bytes) -> bool:
     try:
         await client.batch_labels(batch)
     except NotFoundError as error:
-        if not error.message.startswith("object-not-available"):
+        if _state_of(error) is not UploadState.FAILED:
             raise
         return True
     return False

@@ -11,8 +11,9 @@ from __future__ import annotations
 import math
 import os
 from collections import defaultdict, deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
@@ -20,8 +21,9 @@ from ....media.files.atomic_write import write_durably
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.responses import Fields
-from .file_upload import removed_files
+from .file_upload import files_at_node
 from .statement_signing import status_if_held
+from .upload_result import UploadResult, UploadState
 from .withdrawal_targets import is_administrator
 
 if TYPE_CHECKING:
@@ -135,7 +137,7 @@ def check_not_withdrawn(group: OutboxBatch, slot: str) -> None:
 async def lost_batches(
     client: NodeApi, finished: Sequence[OutboxBatch], warn: Callable[[str], object]
 ) -> list[OutboxBatch]:
-    """Return the `finished` batches that are in no block of the node, or whose uploaded files it lacks.
+    """Return the `finished` batches that are in no block of the node, or whose uploaded files or labels it lacks.
 
     Batches of other networks are skipped. If the node cannot tell, `warn` is called.
     """
@@ -152,7 +154,7 @@ async def lost_batches(
             receipt = group.receipt()
             if receipt is None or receipt["network_id"] != status["network_id"]:
                 continue
-            height = await batch_height(client, receipt)
+            height = await batch_height(client, map(bytes.fromhex, receipt["batches"]))
             if height is None and not any(group.path.glob("*.withdrawn")):
                 source = group.draft().source
                 warn(
@@ -167,11 +169,11 @@ async def lost_batches(
     return lost
 
 
-async def batch_height(client: NodeApi, receipt: dict[str, Any]) -> int | None:
+async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
     """Return the height of the last block with a part of the batch, or None if a part is in no block."""
     height = 0
-    for part in receipt["batches"]:
-        status = await status_if_held(client, bytes.fromhex(part))
+    for part in parts:
+        status = await status_if_held(client, part)
         if status is None or status.height is None:
             return None
         height = max(height, status.height)
@@ -179,12 +181,21 @@ async def batch_height(client: NodeApi, receipt: dict[str, Any]) -> int | None:
 
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
-    """Return whether the node has lost files of a complete upload."""
-    if receipt["objects"].get("sent") and not receipt["objects"].get("failed"):
-        with suppress(NotFoundError):  # the node stores no images
-            missing = await client.missing_objects(group.records().file_hashes())
-            return bool(missing and missing - await removed_files(client, missing))
+    """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
+    from .label_upload import labels_at_node
+
+    upload = UploadResult.from_json(receipt["objects"])
+    if upload.files_state is UploadState.HELD:
+        files = await files_at_node(client, group.records().file_hashes())
+        if files is UploadState.FAILED:
+            return True
+    if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and _can_read(group):
+        return await labels_at_node(client, bytes.fromhex(receipt["batches"][0])) is UploadState.FAILED
     return False
+
+
+def _can_read(group: OutboxBatch) -> bool:
+    return Path(group.draft().path).exists()
 
 
 def _mark_final(group: OutboxBatch) -> None:

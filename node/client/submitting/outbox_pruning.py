@@ -9,15 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import StageType
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError, RefusedError
-from .delivery import KEPT_BACK
+from ..base.errors import ClientError, RefusedError
+from .deletion import DAMAGE, Delivered, reason_to_keep
 from .lost_batches import batch_height, is_final
 
 if TYPE_CHECKING:
@@ -28,8 +27,6 @@ SETTLED_BLOCKS: Final = 10_000
 """A week of a standard network's blocks."""
 PRUNED_AT_ONCE_MAX: Final = 200
 """Most batches removed in one round, so that an outbox of years does not delay the next batch."""
-
-_DAMAGE: Final = (CheckFailedError, DecodeError, OSError, KeyError, TypeError, ValueError)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,20 +45,18 @@ class OutboxPruner:
             final = (status.get("checkpoint") or {}).get("height", 0)
             settled = max(final, status["height"] - SETTLED_BLOCKS)
             for group in await in_thread(self.outbox.groups):
-                with suppress(RefusedError, *_DAMAGE):
-                    receipt = group.receipt() if self._is_deleted(group) else None
-                    if (
-                        not receipt
-                        or not receipt["complete"]
-                        or receipt["network_id"] != status["network_id"]
-                    ):
+                with suppress(RefusedError, *DAMAGE):
+                    batch = Delivered.of_receipt(group) if self._is_deleted(group) else None
+                    if batch is None or batch.network.hex() != status["network_id"]:
                         continue
-                    if (height := 0 if is_final(group) else await batch_height(client, receipt)) is None:
-                        continue
-                    if height > settled or pruned == PRUNED_AT_ONCE_MAX:  # the others are newer
+                    batch = await _on_chain(client, group, batch, settled)
+                    if reason_to_keep(batch, None) is None:
+                        await in_thread(self._remove, group)
+                        pruned += 1
+                    elif batch.is_registered:  # the others are newer
                         return
-                    await in_thread(self._remove, group)
-                    pruned += 1
+                    if pruned == PRUNED_AT_ONCE_MAX:
+                        return
 
     def _is_deleted(self, group: OutboxBatch) -> bool:
         if group.path in self._foreign:
@@ -82,15 +77,9 @@ class OutboxPruner:
         group.drop()
 
 
-def kept_back_batches(outbox: Outbox) -> dict[bytes, bool]:
-    """Return for each public batch, by its manifest hash, whether it was only ever submitted without its files."""
-    kept_back, uploaded = set[bytes](), set[bytes]()
-    for group in outbox.groups():
-        with suppress(*_DAMAGE):
-            objects, draft = (group.receipt() or {})["objects"], group.draft()
-            if draft.public:
-                lacks_files = objects.get("skipped") == KEPT_BACK or (
-                    objects.get("failed") and not draft.with_objects
-                )
-                (kept_back if lacks_files else uploaded).add(draft.manifest_hash)
-    return dict.fromkeys(kept_back, True) | dict.fromkeys(uploaded, False)
+async def _on_chain(client: NodeApi, group: OutboxBatch, batch: Delivered, settled_height: int) -> Delivered:
+    """Add to what a receipt says whether the chain still has the batch, and whether it can lose it."""
+    height = 0 if is_final(group) else await batch_height(client, batch.parts)
+    if height is None:
+        return replace(batch, is_registered=False)
+    return replace(batch, is_settled=height <= settled_height)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
@@ -25,6 +25,7 @@ from .key_rotation_lookup import predecessors
 from .lost_batches import in_signed_order, is_final, lost_batches
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
+from .upload_result import UploadResult
 from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
@@ -74,6 +75,18 @@ class Submitter:
             UnreachableError
         ):  # the batch goes into the outbox, and is checked when it is delivered
             await check_produced_batch(self.client, self.outbox, draft)
+        if draft.published_labels is not None and not self.lineage:
+            from .inherited_labels import keys_back_to_author
+
+            if lineage := await keys_back_to_author(self.client, folder, draft):
+                inheriting = replace(self, lineage=lineage)
+                return await inheriting.submit_draft(folder, replace(draft, author=lineage[-1]), options)
+        return await self.submit_draft(folder, draft, options)
+
+    async def submit_draft(
+        self, folder: BatchFolder, draft: Draft, options: DraftOptions
+    ) -> SubmissionReceipt:
+        """Save and send the batch that `draft_batch` has made of `folder` and `options`."""
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
         if options.get("title") is not None:
@@ -237,7 +250,7 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
         draft, receipt = group.draft(), group.receipt()
         wanted = max(wait, draft.wait)
         if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)) or (
-            any(map(receipt["objects"].get, ("failed", "labels_failed"))) and Path(draft.path).exists()
+            UploadResult.from_json(receipt["objects"]).needs_retry and Path(draft.path).exists()
         ):
             yield group, wanted
 

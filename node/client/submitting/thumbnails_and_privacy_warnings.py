@@ -15,6 +15,7 @@ from ....media.files.image_finder import join_names
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from .file_upload import read_again, removed_files
+from .upload_result import NOT_PUBLISHED, UploadResult
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -98,7 +99,7 @@ async def send_references(
     The node later compares a similar-looking image with the thumbnail, to confirm that it is an edited copy.
     If the batch was registered before (`is_repeat`), images that were erased or withdrawn since are left out.
     """
-    held, why = 0, "the files are not published"
+    held, why = 0, NOT_PUBLISHED
     try:
         if wanted and is_repeat:
             wanted -= await removed_files(client, wanted)
@@ -109,7 +110,7 @@ async def send_references(
             held += await client.put_references(key, some)
     except ClientError as error:
         why += f"; not all references were sent: {error.diagnostics()}"
-    return {"sent": 0, "skipped": why, "references": held}
+    return UploadResult(skipped=why, references=held).to_json()
 
 
 def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:

@@ -53,7 +53,7 @@ class UnattendedSubmitter:
     _warned: set[str] = field(default_factory=set)
 
     async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
-        """Return the receipt once the batch at `path` is in a block and the node has the files that it is to get.
+        """Return the receipt once the batch at `path` is in a block and the node has the files and labels that it accepts.
 
         Batches from the folders beside it are sent again if the chain has lost them.
 
@@ -83,8 +83,11 @@ class UnattendedSubmitter:
         except ModelWithdrawnError as error:
             error.advice = f"{error.advice}. Before you start the producer with another model, delete {path}"
             raise
-        if failed := receipt.objects.get("failed"):
-            raise RefusedError(f"{failed} files of {path} are not uploaded yet: {receipt.objects['skipped']}")
+        upload = receipt.upload
+        if upload.failed:
+            raise RefusedError(f"{upload.failed} files of {path} are not uploaded yet: {upload.skipped}")
+        if upload.needs_retry:
+            raise RefusedError(f"the published labels of {path} were {upload.labels}")
         for warning in receipt.warnings:
             self._warn(warning)
         return receipt

@@ -1,0 +1,241 @@
+"""Decides whether a producer may delete its copy of a batch: the folder with its images, or the entry in the outbox.
+
+`reason_to_keep` is the only rule. The other functions collect its facts. A receipt says only what was true once, so
+the node is asked again just before a folder is deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.base.hashing import sha256
+from ....consensus.image_records import Records
+from ....consensus.payloads import ImageBatch
+from ....consensus.statement import Statement
+from ....consensus.withhold_or_erase_requests import Publication
+from ....media.dataset.layout import MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
+from ....media.dataset.registration_file import read_registration
+from ....media.errors import FileRejected
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import CheckFailedError, ClientError
+from .file_upload import files_at_node
+from .label_upload import labels_at_node
+from .lost_batches import batch_height
+from .thumbnails_and_privacy_warnings import publication_of
+from .upload_result import UploadResult, UploadState
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import Outbox, OutboxBatch
+
+DAMAGE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError, TypeError, ValueError)
+"""What reading a damaged folder or entry of the outbox can raise."""
+
+_PROBLEMS: Final = {
+    UploadState.KEPT_BACK: "were not uploaded",
+    UploadState.NOT_TAKEN: "are not accepted by this node",
+    UploadState.FAILED: "are missing on the node",
+    UploadState.UNREADABLE: "could not be read for the upload",
+    UploadState.UNKNOWN: "could not be confirmed by the node",
+}
+_NO_RECORD: Final = "neither the outbox nor the node confirms its registration"
+
+
+class FolderContents(Protocol):
+    """Says how a folder's images could be made again. Only the package of the generators can tell."""
+
+    @property
+    def loss(self) -> str | None:
+        """What others cannot regenerate from the chain, or None if they can regenerate the files exactly."""
+
+    @property
+    def is_seed_kept(self) -> bool:
+        """Whether the author's data directory has the seed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Delivered:
+    """What has arrived of one batch."""
+
+    network: bytes
+    parts: tuple[bytes, ...]
+    is_registered: bool
+    """Whether all parts are in blocks."""
+    is_settled: bool = False
+    """Whether the chain can no longer lose them."""
+    is_public: bool
+    is_encrypted: bool = False
+    files: UploadState
+    labels: UploadState
+
+    @classmethod
+    def of_receipt(cls, group: OutboxBatch) -> Delivered | None:
+        """Return what a batch's receipt in the outbox says, or None if it has none."""
+        if (receipt := group.receipt()) is None:
+            return None
+        draft, upload = group.draft(), UploadResult.from_json(receipt["objects"])
+        return cls(
+            network=bytes.fromhex(receipt["network_id"]),
+            parts=tuple(map(bytes.fromhex, receipt["batches"])),
+            is_registered=receipt["complete"],
+            is_public=draft.publication is Publication.PUBLISHED,
+            is_encrypted=draft.sealed,
+            files=upload.files_state,
+            labels=UploadState.NONE_DUE if draft.published_labels is None else upload.labels_state,
+        )
+
+
+def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | None:
+    """Return why a batch must not be deleted, or None if it may be.
+
+    The question is about the batch's `folder`. If that is None, only the entry in the outbox is left, and the
+    question is about that entry.
+
+    1. The batch is registered.
+    2. The entry in the outbox stays for as long as the batch may have to be sent again.
+    3. The node has the files that others are to get and cannot regenerate.
+    4. The node has the published labels.
+    5. The author has the seed of a batch that is not public.
+    """
+    if not batch.is_registered:  # 1
+        return "it is not in a block of this node"
+    if folder is None:  # 2
+        return None if batch.is_settled else "the chain could still lose it"
+    if (loss := _loss_without_files(batch, folder)) and not batch.files.is_delivered:  # 3
+        return (
+            f"its files {_PROBLEMS[batch.files]}, and {loss} cannot be regenerated exactly. {_advice(batch)}"
+        )
+    if not batch.labels.is_delivered:  # 4
+        return f"its published labels {_PROBLEMS[batch.labels]}. {_advice(batch)}"
+    if batch.is_public:
+        return None
+    if not folder.is_seed_kept:  # 5
+        return "it is not public, and its seed is not in this data directory. If you need no copy, delete it yourself"
+    return None
+
+
+def _advice(batch: Delivered) -> str:
+    command = "facechain submit --encrypt" if batch.is_encrypted else "facechain submit"
+    return f"Upload them with `{command}`, or delete the folder yourself"
+
+
+def _loss_without_files(batch: Delivered, folder: FolderContents) -> str | None:
+    if batch.is_encrypted:
+        return "encrypted files"
+    return folder.loss if batch.is_public else None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderGuard:
+    """Applies `reason_to_keep` to the folders of delivered batches."""
+
+    outbox: Outbox
+    read_contents: Callable[[Path], FolderContents]
+    _manifests: dict[Path, bytes] = field(default_factory=dict)
+    """The manifest hash of each entry of the outbox, so that a run reads an entry only once."""
+
+    async def reasons_to_keep(self, client: NodeApi, folders: Sequence[Path]) -> dict[Path, str]:
+        """Return those of the folders that must stay, each with the reason."""
+        network = None
+        with suppress(ClientError):
+            network = (await client.status()).network_id
+        groups, reasons = await in_thread(self._groups_by_manifest), {}
+        for folder in folders:
+            try:
+                own = groups.get(sha256((folder / MANIFEST_FILE).read_bytes()), [])
+                reason = await self._reason(client, network, folder, own)
+            except DAMAGE as error:
+                reason = f"it could not be checked: {error}"
+            if reason is not None:
+                reasons[folder] = reason
+        return reasons
+
+    def _groups_by_manifest(self) -> dict[bytes, list[OutboxBatch]]:
+        known, found = self._manifests.copy(), dict[bytes, list["OutboxBatch"]]()
+        self._manifests.clear()
+        for group in self.outbox.groups():
+            with suppress(*DAMAGE):
+                manifest = self._manifests[group.path] = known.get(group.path) or group.draft().manifest_hash
+                found.setdefault(manifest, []).append(group)
+        return found
+
+    async def _reason(
+        self, client: NodeApi, network: bytes | None, folder: Path, groups: Sequence[OutboxBatch]
+    ) -> str | None:
+        """Decide about one folder. `network` is that of the node, or None if the node does not answer."""
+        found = await in_thread(_most_open, groups, network) or await _named_in_folder(client, folder)
+        if found is None:
+            return _NO_RECORD
+        (batch, records), contents = found, await in_thread(self.read_contents, folder)
+        if network == batch.network:
+            needed = records.file_hashes() if _loss_without_files(batch, contents) else []
+            batch = await _confirmed(client, batch, needed)
+        else:
+            batch = _unconfirmed(batch)
+        return reason_to_keep(batch, contents)
+
+
+def _most_open(groups: Sequence[OutboxBatch], network: bytes | None) -> tuple[Delivered, Records] | None:
+    """Choose among the complete submissions of one folder the one that promises others the most."""
+    found = []
+    for group in groups:
+        with suppress(*DAMAGE):
+            if (batch := Delivered.of_receipt(group)) and batch.is_registered:
+                found.append((batch, group.records()))
+    return max(
+        found,
+        key=lambda item: (item[0].is_public, item[0].is_encrypted, item[0].network == network),
+        default=None,
+    )
+
+
+async def _named_in_folder(client: NodeApi, folder: Path) -> tuple[Delivered, Records] | None:
+    """Look up the registration that the folder itself names, for when the outbox is lost."""
+    if (registration := read_registration(folder)) is None:
+        return None
+    own = records = Records((folder / RECORDS_FILE).read_bytes())
+    try:
+        header = (await client.statement(registration.parts[0])).content.get("batch")
+        if not isinstance(header, dict):  # it was pruned
+            return None
+        is_public = await publication_of(client, header) is Publication.PUBLISHED
+        if not is_public:  # an encrypted batch registers other files than the folder's
+            parts = [Statement.decode(await client.statement_bytes(part)) for part in registration.parts]
+            records = Records(b"".join(ImageBatch.decode(part.payload).records.packed for part in parts))
+    except ClientError:
+        return None
+    has_labels = is_public and (folder / PUBLISHED_LABELS_FILE).exists()
+    batch = Delivered(
+        network=registration.network_id,
+        parts=registration.parts,
+        is_registered=False,  # until the node has confirmed all parts
+        is_public=is_public,
+        is_encrypted=records != own,
+        files=UploadState.UNKNOWN,
+        labels=UploadState.UNKNOWN if has_labels else UploadState.NONE_DUE,
+    )
+    return batch, records
+
+
+def _unconfirmed(batch: Delivered) -> Delivered:
+    """Doubt the uploads. The registration needs no confirmation, because the outbox can send it again."""
+    labels = UploadState.NONE_DUE if batch.labels is UploadState.NONE_DUE else UploadState.UNKNOWN
+    return replace(batch, files=UploadState.UNKNOWN, labels=labels)
+
+
+async def _confirmed(client: NodeApi, batch: Delivered, files: Sequence[bytes]) -> Delivered:
+    """Ask the node whether it has the batch, these files of it, and its labels."""
+    try:
+        batch = replace(batch, is_registered=await batch_height(client, batch.parts) is not None)
+        if files:
+            batch = replace(batch, files=await files_at_node(client, files) or batch.files)
+    except ClientError:
+        return _unconfirmed(batch)
+    if batch.labels is UploadState.NONE_DUE:
+        return batch
+    return replace(batch, labels=await labels_at_node(client, batch.parts[0]))

@@ -1,0 +1,63 @@
+"""Finds the registration for which a folder's labels are meant, after its author has rotated the key.
+
+A node stores labels under the id of their batch. A second registration by the new key would therefore leave the
+first one, whose link others have, without labels. The node's answers are not verified, because they only decide
+whether the user signs again.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from ....media.dataset.published_labels import RecordedFile
+from ....media.dataset.title import title_in
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError
+from .batch_splitting_and_receipts import split
+from .key_rotation_lookup import predecessors, stolen_since
+from .label_upload import labels_at_node
+from .upload_result import UploadState
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from ..batch.batch_reader import BatchFolder
+    from .outbox import Draft
+
+
+async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft) -> tuple[bytes, ...]:
+    """Return the draft's key and its predecessors, up to the oldest one that registered this batch with these labels.
+
+    The result is empty if no predecessor did, or if the node cannot be asked.
+    """
+    keys = [draft.author]
+    with suppress(ClientError):
+        keys += await predecessors(client, draft.author)
+        if len(keys) == 1:
+            return ()
+        params = (await client.genesis()).params
+        root = (await in_thread(split, draft, folder.records, folder.looks, params))[0].records_root
+        while len(keys) > 1:
+            for part in await client.batches_by_root(keys[-1], root):
+                if await _can_continue(client, keys[-1], part, draft):
+                    return tuple(keys)
+            keys.pop()
+    return ()
+
+
+async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draft) -> bool:
+    """Return whether a registration has the draft's labels and title, and is neither disputed nor withdrawn."""
+    status = await client.statement(part)
+    clustering = (status.content.get("batch") or {}).get("clustering")
+    if status.height is None or not isinstance(clustering, str):
+        return False
+    stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
+    details = stage.get("details", {}).items()
+    if RecordedFile.in_stage(details) != draft.published_labels:
+        return False
+    if draft.title not in {None, title_in(details)}:
+        return False
+    since = await stolen_since(client, author)
+    if since is not None and since <= status.height:
+        return False
+    return await labels_at_node(client, part) is not UploadState.NONE_DUE

@@ -1,0 +1,117 @@
+"""Says what a submission delivered besides its statements: the image files and the published labels.
+
+Receipts have this result as the JSON object `objects`, whose keys and texts are released. Only this module interprets
+that object. All other code asks an `UploadResult`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+from typing import Any, Final, Self
+
+KEPT_BACK: Final = "not asked for"
+"""The reason in a receipt for files that the user chose not to upload."""
+PRIVATE: Final = "a private batch"
+NOT_PUBLISHED: Final = "the files are not published"
+
+LABELS_HELD: Final = "held"
+LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
+LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
+LABELS_REFUSED: Final = "not uploaded: "
+"""Precedes the node's own message."""
+
+
+class UploadState(Enum):
+    """What became of a batch's image files, or of its labels."""
+
+    HELD = "held"
+    """The node has them."""
+    NONE_DUE = "none-due"
+    """The batch publishes none, or they were erased or withdrawn."""
+    KEPT_BACK = "kept-back"
+    """The upload was left out."""
+    NOT_TAKEN = "not-taken"
+    """The node accepts no such files."""
+    FAILED = "failed"
+    """The node lacks them, and another upload may succeed."""
+    UNREADABLE = "unreadable"
+    """The author's file is missing or changed."""
+    UNKNOWN = "unknown"
+
+    @property
+    def is_delivered(self) -> bool:
+        """Whether nobody depends on the author's copy."""
+        return self in {UploadState.HELD, UploadState.NONE_DUE}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadResult:
+    """The result of uploading a batch's image files and labels. The default is that of an upload that has not begun."""
+
+    sent: int = 0
+    """The number of the batch's files that the node has."""
+    failed: int = 0
+    """The number that it should have, and lacks."""
+    skipped: str | None = None
+    """Why files were not uploaded."""
+    not_shared: int = 0
+    """The number of uploaded files that are too large for nodes to pass on to each other."""
+    references: int | None = None
+    """For an unpublished batch, the number of thumbnails that the node has."""
+    labels: str | None = None
+    """`held`, or why the labels were not uploaded. None if that was not tried."""
+    labels_failed: bool = False
+    """Whether another upload of the labels may succeed."""
+
+    @classmethod
+    def from_json(cls, objects: Mapping[str, Any]) -> Self:
+        """Read the `objects` of a receipt of any release."""
+        return cls(**{name: objects[name] for name in cls.__dataclass_fields__ if name in objects})
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the receipt's `objects`, which has `sent` and every other field that is set."""
+        content: dict[str, Any] = {"sent": self.sent}
+        for name, field in self.__dataclass_fields__.items():
+            if (value := getattr(self, name)) != field.default:
+                content[name] = value
+        return content
+
+    @property
+    def is_begun(self) -> bool:
+        """Whether an upload was tried or deliberately left out."""
+        return self != UploadResult()
+
+    @property
+    def files_state(self) -> UploadState:
+        """What became of the image files."""
+        if self.failed:
+            return UploadState.FAILED
+        if self.skipped is None:
+            return UploadState.HELD if self.sent else UploadState.UNKNOWN
+        if self.skipped == KEPT_BACK:
+            return UploadState.KEPT_BACK
+        if self.skipped.startswith((PRIVATE, NOT_PUBLISHED)):
+            return UploadState.NONE_DUE
+        return UploadState.NOT_TAKEN
+
+    @property
+    def labels_state(self) -> UploadState:
+        """What became of the labels, if the batch publishes any. A receipt does not say whether it does."""
+        if self.labels is None:
+            return UploadState.KEPT_BACK
+        if self.labels_failed:
+            return UploadState.FAILED
+        if self.labels == LABELS_HELD:
+            return UploadState.HELD
+        if self.labels.startswith((LABELS_ERASED, LABELS_REFUSED)):  # only a final refusal is no failure
+            return UploadState.NONE_DUE
+        if self.labels.startswith(LABELS_NOT_TAKEN):
+            return UploadState.NOT_TAKEN
+        return UploadState.UNREADABLE
+
+    @property
+    def needs_retry(self) -> bool:
+        """Whether something is missing that the same node may accept later."""
+        return UploadState.FAILED in {self.files_state, self.labels_state}
