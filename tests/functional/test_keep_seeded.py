@@ -24,6 +24,7 @@ from facechain.media.dataset.published_labels import RecordedFile
 from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.handlers import published_labels
 from facechain.node.client.base.low_level_client import NodeApi
 from support.commands import output
 from support.onnx_generators import write_portraits
@@ -117,6 +118,8 @@ class World:
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(ImageFileStore, "_check_space", refuse_if_full)
+            if kind == "takes only small labels":
+                patch.setattr(published_labels, "FILE_BYTES_MAX", 1)
             if kind == "takes no labels":
                 routes = tuple(route for route in http_server.ROUTES if not route.path.endswith("/labels"))
                 patch.setattr(http_server, "ROUTES", routes)
@@ -251,6 +254,12 @@ def test_keep_deletes_all_that_others_have_and_nothing_else(world, seed):
             "labels are not accepted by this node",
         ),
         (f"portraits.onnx {LABELS}", "takes no labels", True, "labels are not accepted by this node"),
+        (
+            f"portraits.onnx {LABELS} --keep 0",
+            "takes only small labels",
+            False,
+            "labels are missing on the node",
+        ),
         ("other.onnx --keep 0", "takes no files", False, "files are not accepted by this node"),
         ("other.onnx --encrypt --no-objects", "sound", True, "submit --encrypt"),
     ],
@@ -260,6 +269,7 @@ def test_keep_leaves_the_only_copy_until_it_is_uploaded(world, capsys, *, made, 
     if loses_outbox:
         shutil.rmtree(world.data_dir / "outbox")
     capsys.readouterr()
+    assert rounds.RoundsFolder(OUT).delivered() == 1
     again = "--batches 1 --generator other.onnx --keep 0"
     world.produce(again, node)
     assert list(OUT.glob("batch-*")) == list(world.needed_folders()) == [OUT / "batch-000001"]
@@ -269,3 +279,36 @@ def test_keep_leaves_the_only_copy_until_it_is_uploaded(world, capsys, *, made, 
         output(capsys, *submit(OUT / "batch-000001", "--api", url, *encrypt))
     world.produce(again, "sound")
     assert list(OUT.glob("batch-*")) == list(world.needed_folders()) == []
+
+
+@pytest.mark.parametrize("made", ["other.onnx", f"portraits.onnx {LABELS}"])
+def test_a_withdrawal_frees_no_only_copy_because_it_can_be_undone(world, capsys, made):
+    world.produce(f"--batches 1 --no-objects --generator {made}", "sound")
+    capsys.readouterr()
+    ((batch, _, _),) = world.registered()
+    with world.node("sound") as url:
+        output(
+            capsys,
+            "retract",
+            batch.id.hex(),
+            "--reason",
+            "a slip",
+            "--key",
+            "sam",
+            "--wait",
+            "1",
+            "--api",
+            url,
+        )
+    world.produce("--batches 1 --generator other.onnx --keep 0", "sound")
+    assert list(OUT.glob("batch-*")) == [OUT / "batch-000001"]
+    assert "withdrawn, which administrators can undo" in capsys.readouterr().err
+
+
+def test_a_round_downloads_no_labels_of_earlier_rounds(world, monkeypatch):
+    downloads, download = [], NodeApi.batch_labels
+    monkeypatch.setattr(
+        NodeApi, "batch_labels", lambda client, batch: downloads.append(batch) or download(client, batch)
+    )
+    world.produce(f"--batches 3 --generator portraits.onnx {LABELS}", "sound")
+    assert len(downloads) == len(set(downloads)) == 3, "each round asks once, before its own upload"

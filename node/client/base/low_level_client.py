@@ -417,6 +417,10 @@ class NodeApi(NodeSession):
         """
         return await self._download(f"/v1/batches/{batch.hex()}/labels")
 
+    async def check_batch_labels(self, batch: bytes) -> None:
+        """Raise a ClientError unless the node hands out a batch's labels. They are not downloaded."""
+        await self._request("HEAD", f"/v1/batches/{batch.hex()}/labels", octets=True)
+
     async def put_batch_labels(self, batch: bytes, data: bytes) -> None:
         """Upload the file of labels that a batch's clustering stage records. `batch` is the id of its first part."""
         await self._request("PUT", f"/v1/batches/{batch.hex()}/labels", body=data, content_type=OCTETS)

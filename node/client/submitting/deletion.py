@@ -41,6 +41,7 @@ _PROBLEMS: Final = {
     UploadState.NOT_TAKEN: "are not accepted by this node",
     UploadState.FAILED: "are missing on the node",
     UploadState.UNREADABLE: "could not be read for the upload",
+    UploadState.WITHDRAWN: "are withdrawn, which administrators can undo",
     UploadState.UNKNOWN: "could not be confirmed by the node",
 }
 _NO_RECORD: Final = "neither the outbox nor the node confirms its registration"
@@ -120,6 +121,8 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
 
 
 def _advice(batch: Delivered) -> str:
+    if UploadState.WITHDRAWN in {batch.files, batch.labels}:
+        return "If the withdrawal is final, delete the folder yourself"
     command = "facechain submit --encrypt" if batch.is_encrypted else "facechain submit"
     return f"Upload them with `{command}`, or delete the folder yourself"
 

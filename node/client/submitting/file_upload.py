@@ -131,19 +131,22 @@ def _file_reader(
 
 async def removed_files(client: NodeApi, digests: frozenset[bytes]) -> frozenset[bytes]:
     """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
+    return frozenset(await _removals(client, digests))
+
+
+async def _removals(client: NodeApi, digests: frozenset[bytes]) -> dict[bytes, FileState]:
     try:
         found = await client.find(list(digests))
     except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
         if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
             raise
-        return frozenset()
-    return frozenset(
-        item.hash for item in found if item.file_state in {FileState.ERASED, FileState.WITHDRAWN}
-    )
+        return {}
+    removed = (FileState.ERASED, FileState.WITHDRAWN)
+    return {item.hash: state for item in found for state in removed if item.file_state == state}
 
 
 async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState | None:
-    """Ask a node whether it has all these files now, apart from erased and withdrawn ones.
+    """Ask a node whether it has all these files now, apart from erased ones.
 
     Return None for a node of release 0.1.0, which cannot be asked. Raises ClientError.
     """
@@ -153,8 +156,11 @@ async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadStat
         return UploadState.NOT_TAKEN
     if missing is None:
         return None
-    if missing and missing - await removed_files(client, missing):
+    removals = await _removals(client, missing) if missing else {}
+    if missing - removals.keys():
         return UploadState.FAILED
+    if FileState.WITHDRAWN in removals.values():
+        return UploadState.WITHDRAWN
     return UploadState.HELD
 
 

@@ -60,4 +60,4 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
     since = await stolen_since(client, author)
     if since is not None and since <= status.height:
         return False
-    return await labels_at_node(client, part) is not UploadState.NONE_DUE
+    return await labels_at_node(client, part) not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}

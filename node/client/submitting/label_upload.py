@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 _STATES: Final = {
     "object-not-available": UploadState.FAILED,
     "erased": UploadState.NONE_DUE,
-    "withdrawn": UploadState.NONE_DUE,
+    "withdrawn": UploadState.WITHDRAWN,
     "no-such-path": UploadState.NOT_TAKEN,
     "method-not-allowed": UploadState.NOT_TAKEN,
     "objects-disabled": UploadState.NOT_TAKEN,
@@ -45,15 +46,18 @@ async def send_labels(
         if (state := _state_of(error)) is UploadState.NOT_TAKEN:
             advice = "submit the folder again to a node that stores images and is newer than release 0.6.0"
             return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
-        may_pass = state is not UploadState.NONE_DUE
+        may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
         return replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)
     return replace(images, labels=LABELS_HELD)
 
 
 async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:
     """Ask a node whether it has a batch's labels now. `batch` is the id of the first part."""
+    with suppress(ClientError):
+        await client.check_batch_labels(batch)
+        return UploadState.HELD
     try:
-        await client.batch_labels(batch)
+        await client.batch_labels(batch)  # only the answer to GET has the error's code
     except ClientError as error:
         return _state_of(error)
     return UploadState.HELD

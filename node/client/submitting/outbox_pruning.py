@@ -36,7 +36,8 @@ class OutboxPruner:
     outbox: Outbox
     is_own: Callable[[Path], bool]
     """Says whether a path is that of one of the producer's batch folders."""
-    _foreign: set[Path] = field(default_factory=set)
+    _folders: dict[Path, Path | None] = field(default_factory=dict)
+    """The batch folder of each entry that was read, or None if that is not one of the producer's."""
 
     async def prune(self, client: NodeApi) -> None:
         """Remove the settled batches whose folders are gone. If the node cannot tell, they wait for the next call."""
@@ -59,12 +60,11 @@ class OutboxPruner:
                         return
 
     def _is_deleted(self, group: OutboxBatch) -> bool:
-        if group.path in self._foreign:
-            return False
-        if not self.is_own(path := Path(group.draft().path)):
-            self._foreign.add(group.path)
-            return False
-        return not path.exists()
+        if group.path not in self._folders:
+            path = Path(group.draft().path)
+            self._folders[group.path] = path if self.is_own(path) else None
+        folder = self._folders[group.path]
+        return folder is not None and not folder.exists()
 
     def _remove(self, group: OutboxBatch) -> None:
         """Delete a batch, and first the notes of its own stages, which begin with its generation."""
@@ -75,6 +75,7 @@ class OutboxPruner:
             if (signed := group.statement(f"stage-{number:04d}")) is not None:
                 self.outbox.drop_stage(network, signed.author, signed.payload)
         group.drop()
+        self._folders.pop(group.path, None)
 
 
 async def _on_chain(client: NodeApi, group: OutboxBatch, batch: Delivered, settled_height: int) -> Delivered:

@@ -86,7 +86,9 @@ class UnattendedSubmitter:
         upload = receipt.upload
         if upload.failed:
             raise RefusedError(f"{upload.failed} files of {path} are not uploaded yet: {upload.skipped}")
-        if upload.needs_retry:
+        if upload.is_refusal_lasting:
+            self._warn(f"the published labels of {path} were {upload.labels}")
+        elif upload.needs_retry:
             raise RefusedError(f"the published labels of {path} were {upload.labels}")
         for warning in receipt.warnings:
             self._warn(warning)

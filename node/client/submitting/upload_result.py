@@ -21,6 +21,7 @@ LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
 LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
 LABELS_REFUSED: Final = "not uploaded: "
 """Precedes the node's own message."""
+_LASTING_REFUSALS: Final = (f"{LABELS_REFUSED}oversized:", "by a server that is not a facechain node")
 
 
 class UploadState(Enum):
@@ -29,7 +30,9 @@ class UploadState(Enum):
     HELD = "held"
     """The node has them."""
     NONE_DUE = "none-due"
-    """The batch publishes none, or they were erased or withdrawn."""
+    """The batch publishes none, or they were erased."""
+    WITHDRAWN = "withdrawn"
+    """The node does not confirm them, and takes none now. Administrators can undo the withdrawal."""
     KEPT_BACK = "kept-back"
     """The upload was left out."""
     NOT_TAKEN = "not-taken"
@@ -105,11 +108,18 @@ class UploadResult:
             return UploadState.FAILED
         if self.labels == LABELS_HELD:
             return UploadState.HELD
-        if self.labels.startswith((LABELS_ERASED, LABELS_REFUSED)):  # only a final refusal is no failure
+        if self.labels.startswith(LABELS_ERASED):
             return UploadState.NONE_DUE
+        if self.labels.startswith(LABELS_REFUSED):  # only the node can tell whether they are still needed
+            return UploadState.UNKNOWN
         if self.labels.startswith(LABELS_NOT_TAKEN):
             return UploadState.NOT_TAKEN
         return UploadState.UNREADABLE
+
+    @property
+    def is_refusal_lasting(self) -> bool:
+        """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
+        return any(text in (self.labels or "") for text in _LASTING_REFUSALS)
 
     @property
     def needs_retry(self) -> bool:
