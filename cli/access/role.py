@@ -257,8 +257,8 @@ def prove(
 
     The proof is then checked as `facechain verify` would, against the headers in the data directory.
     """
-    from ...node.client.auditing.role_proof import fetch_with_headers
-    from ...node.client.auditing.trust_store import TrustStore
+    from ...node.client.auditing.trust.role_proof import fetch_with_headers
+    from ...node.client.auditing.trust.trust_store import TrustStore
     from ..output_formatting.role_proof import judge
 
     trusted = trusted_network(network, data_dir)

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.auditing.audit import Audit, audit_hash, audit_image
-from ...node.client.auditing.trust_store import TrustStore, trust_store
+from ...node.client.auditing.image.audit import Audit, audit_hash, audit_image
+from ...node.client.auditing.trust.trust_store import TrustStore, trust_store
 from .hexadecimal import hash_or_file
 from .trusted_network import node_client, trusted_network
 
@@ -23,7 +23,7 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from ...node.client.auditing.image_reading import open_image
+    from ...node.client.auditing.image.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
 
     trusted, keeper = network_and_trust_store(trust_network, data_dir)
@@ -61,7 +61,7 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
     `found` is the result of that audit. If it was not about a batch, the tuple is empty. This function is kept
     for programs written for earlier releases.
     """
-    from ...node.client.auditing.batch_contents import pixel_hashes
+    from ...node.client.auditing.image.published_seed import pixel_hashes
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
 

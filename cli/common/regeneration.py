@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from ...consensus.image_records import Record
     from ...gan.faces.regenerate_image import ImageRegenerator, Regeneration
     from ...media.verdict.examine_image import AuditedImage
-    from ...node.client.auditing.regenerator import RegenerationPolicy
-    from ...node.client.auditing.reproduction import Reproduction
+    from ...node.client.auditing.image.regeneration_result import Reproduction
+    from ...node.client.auditing.image.regenerator import RegenerationPolicy
     from ...node.settings.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it the image cannot be generated again or attested"
@@ -115,7 +115,7 @@ def regenerate_registered(
 
 def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
     """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
-    from ...node.client.auditing.regenerator import RegenerationPolicy
+    from ...node.client.auditing.image.regenerator import RegenerationPolicy
 
     generators = _Generators(means)
     return RegenerationPolicy(
@@ -145,7 +145,7 @@ class _Generators:
         self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Regeneration:
         from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage
-        from ...node.client.auditing.image_reading import registered_pixels
+        from ...node.client.auditing.image.image_reading import registered_pixels
 
         registered = RegisteredImage(
             pixel_hash=record.pixel_hash,
@@ -167,7 +167,7 @@ class _Generators:
     def compare(
         self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Reproduction:
-        from ...node.client.auditing.reproduction import Reproduction
+        from ...node.client.auditing.image.regeneration_result import Reproduction
 
         found = self.regenerate(story, seed, record, image)
         return Reproduction(
@@ -216,7 +216,7 @@ def _computer(details: Mapping[str, str]) -> str:
 
 def _seed(story: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
     from ...media.portraits.recipe import CannotRegenerate, checked_seed
-    from ...node.client.auditing.batch_contents import published_seed
+    from ...node.client.auditing.image.published_seed import published_seed
     from ...node.client.base.api_tokens import ask_node
 
     seed = _parsed_seed(given)

@@ -10,9 +10,8 @@ from .trusted_network import node_client
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...node.client.auditing.audit import Audit
-    from ...node.client.auditing.batch_result import BatchAudit
-    from ...node.client.auditing.data_set_result import DataSetAudit
+    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from ...node.client.auditing.image.audit import Audit
     from ...node.settings.data_dir import DataDir
 
 
@@ -25,7 +24,7 @@ def write_proof(
     data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
-    from ...node.client.auditing.proof_files import NoProof
+    from ...node.client.auditing.image.proof_files import NoProof
 
     try:
         with node_client(api, data_dir, trust_network) as node:

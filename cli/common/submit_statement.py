@@ -84,7 +84,7 @@ def statement_options(command: Callable[..., object]) -> Callable[..., object]:
 
 def read_target(text: str) -> WithdrawalTarget:
     """Parse the argument that says what to withdraw or erase: a statement's id, an image's hash or an image's path."""
-    from ...node.client.auditing import bulk_inputs
+    from ...node.client.auditing.image import bulk_inputs
 
     return bulk_inputs.read_target(hash_unless_file(text) or Path(text))
 

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.auditing import trust_store
+from ...node.client.auditing.trust import trust_store
 from ...node.client.base.node_url import API_VARIABLE, DEFAULT_API
 from .hexadecimal import hash_unless_file
 from .options import is_typed

@@ -98,7 +98,7 @@ def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
     """Ask the node what `text` names. It is an image's path, a hash, an id, a batch's short id or a link."""
     from ...media.dataset.link import is_web_address
     from ...node.client.administering.hiding import find_image, find_target
-    from ...node.client.auditing.image_reading import open_image
+    from ...node.client.auditing.image.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.base.hash_parsing import parse_short_id
     from ...node.client.base.links import read_batch_id, read_link

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...node.client.auditing.audit import Result
+from ...node.client.auditing.image.audit import Result
 from .audit import checks_json
 from .evidence_checks import verdict_lines
 

@@ -21,7 +21,7 @@ from ...consensus.audit.privacy_claims import epsilon_warning
 from ...consensus.audit.revocation import Cause, Reason
 from ...media.dataset.title import title_of
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
-from ...node.client.auditing.audit import Audit, AuditedRegistration, Result
+from ...node.client.auditing.image.audit import Audit, AuditedRegistration, Result
 from ..common.output import columns, facts
 from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.judgement import JudgedClaim
     from ...consensus.payloads import Stage
     from ...media.matching.comparison import Comparison
-    from ...node.client.auditing.reproduction import Reproduction
+    from ...node.client.auditing.image.regeneration_result import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
 _TRAINING_DETAILS_MAX: Final = 3

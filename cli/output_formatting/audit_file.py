@@ -27,7 +27,7 @@ from .bulk_audit_lines import (
 )
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.bulk_audit import Audited
+    from ...node.client.auditing.image.bulk_audit import Audited
 
 CSV_SUFFIX: Final = ".csv"
 JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})
@@ -88,7 +88,8 @@ class AuditFile:
         """Cancel the lines on the files below `prefix` that this run has not met, once it has met all that are there."""
         starts = (cell(prefix), printable_name(prefix))
         for subject, row in list(self._rows.items()):
-            is_stale = subject.startswith(starts) and subject not in self._met and row.result != GONE
+            is_below = f"{subject}/".startswith(starts)
+            is_stale = is_below and subject not in self._met and row.result != GONE
             if is_stale and (row.exit_code or not only_faults):
                 columns = (self._earlier.columns or COLUMNS) if self._is_csv else None
                 self._write_line(gone_line(subject, columns=columns, delimiter=self._earlier.delimiter))

@@ -11,7 +11,8 @@ from ...media.dataset.layout import METADATA_FILE
 from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
 from ...media.verdict.sentence_formatting import sentence
-from ...node.client.auditing.batch_result import BatchAudit, ImageProblem
+from ...node.client.auditing.data_set.results import BatchAudit
+from ...node.client.auditing.image.bulk_audit import ImageProblem
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows, remedy_lines
 from .data_set_statements import (

@@ -6,14 +6,13 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
-from ...node.client.auditing.regenerator import NOT_SAMPLED
+from ...node.client.auditing.image.regenerator import NOT_SAMPLED
 from .bulk_audit_lines import printable_name
 
 if TYPE_CHECKING:
     from ...media.dataset.card_check import CardCheck
-    from ...node.client.auditing.batch_labels import LabelCheck
-    from ...node.client.auditing.batch_result import BatchAudit
-    from ...node.client.auditing.data_set_result import LooseAudit
+    from ...node.client.auditing.data_set.label_comparison import LabelCheck
+    from ...node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
 ONLY_FROM_LINK: Final = (
     "The network, and so the author's name, is known only from the link. To confirm them, give a genesis file "

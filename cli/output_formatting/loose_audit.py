@@ -23,7 +23,7 @@ from .data_set_statements import (
 )
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.data_set_result import BatchShare, LooseAudit
+    from ...node.client.auditing.data_set.results import BatchShare, LooseAudit
 
 _RESULTS = {
     ExitCode.OK: "verified",

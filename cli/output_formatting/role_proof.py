@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, Self
 
-from ...node.client.auditing.role_proof import JudgedRole, judge_role
+from ...node.client.auditing.trust.role_proof import JudgedRole, judge_role
 from ..common.output import facts
 from ..errors import ExitCode
 
 if TYPE_CHECKING:
     from ...consensus.audit.light_client import LightClient
     from ...consensus.audit.role_and_header_files import RoleFile, RoleVerdict
-    from ...node.client.auditing.header_chain import HeaderChain
+    from ...node.client.auditing.trust.header_chain import HeaderChain
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from .bulk_audit_lines import printable_name
 
 if TYPE_CHECKING:
     from ...media.verdict.signed_result import SignedResult
-    from ...node.client.auditing.detection_result_file import CheckedResult
+    from ...node.client.auditing.image.detection_result_file import CheckedResult
 
 _RESULTS = {ExitCode.OK: "verified", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "unvouched"}
 

@@ -61,7 +61,7 @@ def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, si
     registered the batch proves nothing new, and audits say so.
     """
     from ...consensus.enums_and_permissions import Kind
-    from ...node.client.auditing.attest_reproduction import draft_attestation
+    from ...node.client.auditing.image.attest_reproduction import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)

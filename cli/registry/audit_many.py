@@ -8,16 +8,16 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from ...media.dataset.link import is_web_address
+from ...node.client.auditing.data_set.listener import AuditListener
 from ...node.client.base.errors import NotFoundError, UnreachableError
 from ...node.client.base.hash_parsing import parse_short_id
 from ..common.audit_one_image import network_and_trust_store
 from ..common.hexadecimal import hash_unless_file
-from ..common.output import say, say_left_out
+from ..common.output import say
 from ..common.progress import bars
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import is_api_named, trusted_network
@@ -26,19 +26,12 @@ from .audit_output import AuditOutput
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...media.files.image_finder import LeftOut
-    from ...node.client.auditing.audit import Audit
-    from ...node.client.auditing.batch_audit import BatchAuditor
-    from ...node.client.auditing.batch_result import BatchAudit
-    from ...node.client.auditing.batch_sources import BatchSources
-    from ...node.client.auditing.bulk_audit import Audited
-    from ...node.client.auditing.bulk_inputs import AuditInput
-    from ...node.client.auditing.data_set_result import DataSetAudit
-    from ...node.client.auditing.regenerator import RegenerationPolicy
+    from ...node.client.auditing.data_set.auditor import Auditor
+    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from ...node.client.auditing.image.audit import Audit
+    from ...node.client.auditing.image.regenerator import RegenerationPolicy
     from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.submitting.delivery import Progress
     from ...node.settings.data_dir import DataDir
-    from ..output_formatting.audit_file import AuditFile
 
 ResultT = TypeVar("ResultT")
 
@@ -77,7 +70,7 @@ def audit_many(
         CommandError: a request failed, or the output file `out` already contains something other than audit
             results. Results already written are kept.
     """
-    from ...node.client.auditing.regenerator import RegenerationPolicy
+    from ...node.client.auditing.image.regenerator import RegenerationPolicy
 
     run = AuditRun(
         policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
@@ -100,13 +93,13 @@ class AuditRun:
 
     def regenerate(self, audit: Audit) -> Audit:
         """Generate the image of a single audit again."""
-        from ...node.client.auditing.regenerator import regenerate_one
+        from ...node.client.auditing.image.regenerator import regenerate_one
 
         return self._ask(lambda client: regenerate_one(client, audit, self.policy))
 
     def names_batch(self, subject: str) -> bool:
         """Return whether an argument can only mean a batch: a link, the start of an id, or a fetched batch's id."""
-        from ...node.client.auditing.fetched_batches import FetchedBatches
+        from ...node.client.auditing.trust.fetched_batches import FetchedBatches
 
         if (digest := hash_unless_file(subject)) is None:
             return (is_web_address(subject) or bool(parse_short_id(subject))) and not os.path.lexists(subject)
@@ -121,18 +114,13 @@ class AuditRun:
         return None if digest is None else self._ask(lambda client: self._find_batch(client, digest))
 
     async def _find_batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
-        from ...node.client.auditing.registered_batch import BatchPruned, find_batch
-        from ...node.client.submitting.outbox import Outbox
+        from ...node.client.auditing.data_set.batch_download import BatchPruned
 
         if digest not in self._batches:
-            trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
             self._batches[digest] = None
             try:
                 with suppress(NotFoundError):
-                    outbox = Outbox.of(self.data_dir)
-                    self._batches[digest] = await find_batch(
-                        client, digest, outbox, trusted=trusted, keeper=store
-                    )
+                    self._batches[digest] = await self._auditor(client, AuditListener()).read_batch(digest)
             except BatchPruned as error:
                 say(f"note: {error}")
                 self._codes.add(ExitCode.UNVOUCHED)
@@ -155,70 +143,73 @@ class AuditRun:
                     "there is nothing to audit: the list is empty",
                     advice="give one hash or path on each line",
                 )
-            output, singles = AuditOutput(file, out, as_json=self.as_json), list[Path | str]()
+            output = AuditOutput(file, out, as_json=self.as_json, regenerate=regenerate)
+            if proof is not None:
+                output.refuses_plain_folder = UsageError(_ONE_PROOF)
+            singles: list[Path | str] = []
             for item in given:
                 found: BatchAudit | DataSetAudit | None = None
-                if isinstance(item, Path):
-                    found = self._audit_data_set(item, output) if holds_many(item) else None
-                elif item in batches:
-                    found = self._audit_named(item, output, is_alone=len(given) == 1 and out is None)
-                elif len(given) == 1 and (batch := self.find_batch(item)) is not None:
-                    found = self._audit_id(batch, output)
-                if found is None:
-                    singles += _parse_subject(item) if isinstance(item, str) else [item]
-                elif proof is not None:
+                if isinstance(item, Path) and holds_many(item):
+                    self._audit_images(singles, output)
+                    singles, found = [], self._audit_data_set(item, output, is_only=len(given) == 1)
+                elif isinstance(item, Path):
+                    singles.append(item)
+                else:
+                    found = self._audit_hash(item, output, is_batch=item in batches, is_only=len(given) == 1)
+                    singles += _parse_subject(item) if found is None else ()
+                if found is not None and proof is not None:
                     write_proof(
                         found, proof, trust_network=self.trust_network, api=self.api, data_dir=self.data_dir
                     )
             if singles and proof is not None:
                 raise UsageError(_ONE_PROOF)
-            for batch in self._audit_images(singles, output) if singles else ():
-                self._audit_id(batch, output)
+            self._audit_images(singles, output)
             return output.finish(self._codes)
 
-    def _auditor(
-        self, client: NodeApi, progress: Progress, on_image: Callable[[Audited], object] | None
-    ) -> BatchAuditor:
-        from ...node.client.auditing.batch_audit import BatchAuditor
+    def _auditor(self, client: NodeApi, listener: AuditListener) -> Auditor:
+        from ...node.client.auditing.data_set.auditor import Auditor
+        from ...node.client.auditing.trust.node_and_network import NodeAndNetwork
 
-        trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
-        return BatchAuditor(
-            client=client,
-            trusted=trusted,
-            keeper=store,
-            policy=self.policy,
-            subset=self.subset,
-            on_image=on_image,
-            on_progress=progress,
-        )
-
-    def _sources(self, client: NodeApi) -> BatchSources:
-        from ...node.client.auditing.batch_sources import BatchSources
-
-        return BatchSources(
+        trust = NodeAndNetwork(
             client=client,
             trusted=trusted_network(self.trust_network, self.data_dir),
             data_dir=self.data_dir,
             is_node_named=is_api_named(self.api),
             is_network_named=self.trust_network is not None,
         )
+        return Auditor(trust=trust, policy=self.policy, subset=self.subset, listener=listener)
+
+    def _run(
+        self, work: Callable[[Auditor], Awaitable[ResultT]], output: AuditOutput, *, prints_every_image: bool
+    ) -> ResultT:
+        """Give `work` an auditor that reports to `output`."""
+        output.prints_every_image = prints_every_image
+        has_lines = prints_every_image or output.has_lines
+        with bars(quiet=has_lines and output.is_on_terminal) as output.on_progress:
+            return self._ask(lambda client: work(self._auditor(client, output)))
+
+    def _audit_hash(
+        self, subject: str, output: AuditOutput, *, is_batch: bool, is_only: bool
+    ) -> BatchAudit | None:
+        """Audit the batch that an argument names. Return None if it is to be audited as the hash of an image."""
+        if is_batch:
+            return self._audit_named(subject, output, is_alone=is_only and output.file is None)
+        batch = self.find_batch(subject) if is_only else None
+        return None if batch is None else self._audit_id(batch, output)
 
     def _audit_named(self, subject: str, output: AuditOutput, *, is_alone: bool) -> BatchAudit | None:
         """Audit a batch by its link or id. Return None for an id that the node cannot show, as for any unknown hash."""
-        from ...node.client.auditing.registered_batch import BatchPruned
+        from ...node.client.auditing.data_set.batch_download import BatchPruned
         from ...node.client.base.links import read_link
 
         given = read_link(subject) if is_web_address(subject) else subject
         is_cut_hash = len(parse_short_id(subject) or "") >= CUT_HASH_DIGITS
         # A whole id gets a line for each image, as in earlier releases.
-        on_image = output.add if output.has_lines or hash_unless_file(subject) else None
+        is_whole_id = hash_unless_file(subject) is not None
         try:
-            with bars(quiet=on_image is not None and output.is_on_terminal) as progress:
-                found = self._ask(
-                    lambda client: self._sources(client).audit(
-                        self._auditor(client, progress, on_image), given
-                    )
-                )
+            found = self._run(
+                lambda auditor: auditor.audit_named(given), output, prints_every_image=is_whole_id
+            )
         except BatchPruned as error:
             if hash_unless_file(subject):
                 return None
@@ -231,47 +222,44 @@ class AuditRun:
                 what = f"{subject!r} is neither an existing file nor a hash of 64 hex digits"
                 raise UsageError(f"{what}; {error.message}", advice=error.advice) from error
             return None
-        output.add_batch(found)
+        output.batch(found)
         return found
 
     def _audit_id(self, batch: RegisteredBatch, output: AuditOutput) -> BatchAudit:
-        with bars(quiet=output.is_on_terminal) as progress:
-            found = self._ask(lambda client: self._auditor(client, progress, output.add).audit(batch, None))
-        output.add_batch(found)
+        found = self._run(lambda auditor: auditor.audit_records(batch), output, prints_every_image=True)
+        output.batch(found)
         return found
 
-    def _audit_data_set(self, path: Path, output: AuditOutput) -> DataSetAudit | None:
-        """Audit a folder, archive or table as a whole. Return None if it has only image files."""
-        from ...node.client.auditing.data_set_audit import DataSetAuditor
+    def _audit_data_set(self, path: Path, output: AuditOutput, *, is_only: bool) -> DataSetAudit | None:
+        """Audit a folder, archive or table. One that cannot be read gets a line, so that the other subjects go on."""
+        from ...media.files.image_finder import is_folder_or_archive
+        from ...node.client.auditing.image.bulk_audit import Audited
+        from ...node.client.batch.batch_rejection import BatchRejected
 
-        async def run(client: NodeApi) -> DataSetAudit | None:
-            auditor = DataSetAuditor(
-                auditor=self._auditor(client, progress, output.add if output.has_lines else None),
-                sources=self._sources(client),
-                on_start=output.start,
-                on_batch=output.add_batch,
-                on_loose_image=output.add_loose,
-                on_note=lambda text: say(f"note: {text}"),
-            )
-            return await auditor.audit_unless_plain(path)
-
-        with bars(quiet=output.has_lines and output.is_on_terminal) as progress:
-            found = self._ask(run)
-        if found is not None:
-            output.end_data_set(found)
+        try:
+            found = self._run(lambda auditor: auditor.audit_data_set(path), output, prints_every_image=False)
+        except BatchRejected as error:
+            if is_only and not is_folder_or_archive(path):
+                raise
+            output.add_single(Audited(name=str(path), audit=None, error=error))
+            return None
+        output.end_data_set(found)
         return found
 
-    def _audit_images(self, given: Sequence[Path | str], output: AuditOutput) -> list[RegisteredBatch]:
-        """Audit images and hashes. Return the batches whose ids were among the hashes."""
-        from ...node.client.auditing.bulk_audit import audit_each
-        from ...node.client.auditing.regenerator import regenerate_each
+    def _audit_images(self, given: Sequence[Path | str], output: AuditOutput) -> None:
+        """Audit image files and hashes, and then the batches whose ids were among the hashes."""
+        from ...node.client.auditing.image.bulk_audit import audit_each
+        from ...node.client.auditing.image.bulk_inputs import each_input
+        from ...node.client.auditing.image.regenerator import regenerate_each
 
+        remaining = [item for item in each_input(given) if not output.has_result(item.name)]
+        if not remaining:
+            return
         trusted, store = network_and_trust_store(self.trust_network, self.data_dir)
-        remaining = partial(_remaining, given, output.file, regenerated=bool(self.policy.regenerate))
-        total, batches = sum(1 for _ in remaining(say_left_out)), []
+        batches = []
 
         async def run(client: NodeApi) -> None:
-            done, audits = 0, audit_each(client, remaining(), trusted=trusted, keeper=store)
+            done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, keeper=store)
             async with aclosing(regenerate_each(client, audits, self.policy)) as results:
                 async for item in results:
                     audit = item.audit
@@ -290,14 +278,12 @@ class AuditRun:
                     else:
                         output.add_single(item)
                     done += 1
-                    progress("audit", done, total)
+                    progress("audit", done, len(remaining))
 
         with bars(quiet=output.is_on_terminal) as progress:
             self._ask(run)
-        for path in given:
-            if output.file is not None and isinstance(path, Path):
-                output.file.settle(f"{path}/", only_faults=True)
-        return batches
+        for batch in batches:
+            self._audit_id(batch, output)
 
     def _ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
         from ...node.client.base.api_tokens import ask_node
@@ -337,24 +323,3 @@ def _read_list() -> list[str]:
     if "\0" in text:
         raise UsageError("standard input is not text", advice="give one hash or path on each line")
     return text.split("\n")
-
-
-def _remaining(
-    given: Sequence[Path | str],
-    file: AuditFile | None,
-    on_left_out: Callable[[LeftOut], None] | None = None,
-    *,
-    regenerated: bool,
-) -> Iterator[AuditInput]:
-    """Yield the images that still have to be audited, each name only once.
-
-    `file` is the output file of `audit --out`. Images for which an earlier run wrote a result there are
-    skipped: with `regenerated`, only if it generated them again.
-    """
-    from ...node.client.auditing.bulk_inputs import each_input
-
-    seen: set[str] = set()
-    for item in each_input(given, on_left_out=on_left_out):
-        if item.name not in seen and (file is None or not file.has(item.name, regenerated=regenerated)):
-            seen.add(item.name)
-            yield item

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.auditing.data_set_result import most_severe_code
-from ..common.output import emit, emit_report, say, show
-from ..errors import ExitCode
+from ...node.client.auditing.data_set.listener import AuditListener
+from ...node.client.auditing.data_set.results import most_severe_code
+from ..common.output import emit, emit_report, say, say_left_out, show
+from ..errors import ExitCode, UsageError
 from ..output_formatting.bulk_audit_lines import (
     RegenerationCounts,
     ResultRow,
@@ -25,9 +26,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from ...media.dataset.reader import Contents
-    from ...node.client.auditing.batch_result import BatchAudit
-    from ...node.client.auditing.bulk_audit import Audited
-    from ...node.client.auditing.data_set_result import DataSetAudit
+    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from ...node.client.auditing.image.bulk_audit import Audited
     from ..output_formatting.audit_file import AuditFile
 
 subset_option = click.option(
@@ -37,13 +37,27 @@ subset_option = click.option(
 )
 
 
-class AuditOutput:
+class AuditOutput(AuditListener):
     """Writes one line for each image to `file`, which is open at `path`, or else to standard output."""
 
-    def __init__(self, file: AuditFile | None, path: Path | None, *, as_json: bool) -> None:
+    sums_up_plain_folders = False
+
+    def __init__(
+        self, file: AuditFile | None, path: Path | None, *, as_json: bool, regenerate: bool = False
+    ) -> None:
+        """With `regenerate`, a saved result counts only if its image was generated again."""
+        super().__init__()
         self.file = file
+        self.prints_every_image = False
+        """Whether the images of a batch are printed as text too, and not only summed up."""
+        self.prints_loose_files = True
+        self.refuses_plain_folder: UsageError | None = None
+        """The error for a plain folder, if the command's options do not suit one."""
         self._path = path
         self._as_json = as_json
+        self._regenerate = regenerate
+        self._seen: set[str] = set()
+        self._is_plain = False
         self._printed: list[ResultRow] = []
         self._counts = RegenerationCounts()
         self._batches: list[dict[str, Any]] = []
@@ -60,12 +74,32 @@ class AuditOutput:
 
     @property
     def has_lines(self) -> bool:
-        """Whether every image gets a line, also where a report sums them up."""
+        """Whether --json or --out asks for a line on every image."""
         return self._as_json or self.file is not None
 
-    def start(self, contents: Contents) -> None:
-        """Note that the following lines are about these contents."""
-        self._not_checked = contents.unchecked_files(())
+    def start(self, contents: Contents, *, is_plain: bool) -> None:
+        if is_plain and self.refuses_plain_folder is not None:
+            raise self.refuses_plain_folder
+        self._is_plain = is_plain
+        self._not_checked = () if is_plain else contents.unchecked_files(())
+        if is_plain:
+            say_left_out(contents.left_out())
+
+    def has_result(self, name: str) -> bool:
+        """Return whether this run has met the image before, or an earlier run has saved its result."""
+        if name in self._seen:
+            return True
+        self._seen.add(name)
+        return self.file is not None and self.file.has(name, regenerated=self._regenerate)
+
+    def image(self, item: Audited, *, is_loose_file: bool = False) -> None:
+        if self._is_plain:
+            self.add_single(item)
+        elif self.has_lines or self.prints_every_image or (is_loose_file and self.prints_loose_files):
+            self.add(item)
+
+    def note(self, text: str) -> None:
+        say(f"note: {text}")
 
     def add(self, item: Audited) -> None:
         """Write the line of one image."""
@@ -75,11 +109,6 @@ class AuditOutput:
         else:
             self.file.add(item, self._not_checked)
 
-    def add_loose(self, item: Audited, is_file: bool) -> None:  # noqa: FBT001 - a callback
-        """Write the line of an image that is in no batch folder. One in a shard or a table is left to the report."""
-        if is_file or self.has_lines:
-            self.add(item)
-
     def add_single(self, item: Audited) -> None:
         """Write the line of an image that no batch's report will cover."""
         self.add(item)
@@ -87,7 +116,7 @@ class AuditOutput:
             self._counts.add(item.audit.reproduction, item.audit.primary.story)
             self._lacks_network |= item.exit_code is ExitCode.UNVOUCHED and not item.audit.network_trusted
 
-    def add_batch(self, found: BatchAudit) -> None:
+    def batch(self, found: BatchAudit) -> None:
         """Print the report on a batch."""
         from ..output_formatting.batch_audit import batch_json, batch_lines
 
@@ -100,12 +129,12 @@ class AuditOutput:
         from ..output_formatting.loose_audit import loose_json, loose_lines
 
         self._codes.add(found.exit_code)
-        self._not_checked = ()
-        if found.loose is not None:
+        self._not_checked, self._is_plain = (), False
+        if found.loose is not None and not found.loose.is_plain:
             self._loose.append(loose_json(found.loose))
             self._report(loose_lines(found.loose))
         if self.file is not None:
-            self.file.settle(f"{found.path}/", only_faults=False)
+            self.file.settle(f"{found.path}/", only_faults=found.loose is not None and found.loose.is_plain)
 
     def _report(self, lines: list[str]) -> None:
         """Print a report: as a message, if standard output has JSON or a line for each image."""

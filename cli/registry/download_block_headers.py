@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.auditing.header_chain import HeaderChain, sync_headers
+from ...node.client.auditing.trust.header_chain import HeaderChain, sync_headers
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, file_option, json_option
 from ..common.output import emit, facts, say
 from ..common.trusted_network import trusted_network

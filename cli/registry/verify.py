@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from ...node.client.auditing.audit import Audit, Result
-from ...node.client.auditing.trust_store import trust_store
+from ...node.client.auditing.image.audit import Audit, Result
+from ...node.client.auditing.trust.trust_store import trust_store
 from ..common.hexadecimal import read_hash
 from ..common.options import (
     ListOption,
@@ -35,7 +34,7 @@ from ..output_formatting.evidence_checks import other_image_lines
 from .audit_output import AuditOutput, subset_option
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.data_set_audit import DataSetAuditor
+    from ...node.client.auditing.data_set.auditor import Auditor
     from ...node.settings.data_dir import DataDir
 
 
@@ -121,8 +120,8 @@ def verify(
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
     from ...media.dataset.forms import holds_many
-    from ...node.client.auditing.detection_result_file import is_result_file
-    from ...node.client.auditing.role_proof import verify_role_proof
+    from ...node.client.auditing.image.detection_result_file import is_result_file
+    from ...node.client.auditing.trust.role_proof import verify_role_proof
     from ..output_formatting.role_proof import RoleProofReport
 
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
@@ -137,7 +136,7 @@ def verify(
             "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
         )
     if is_data_set:
-        from ...node.client.auditing.data_set_audit import offline_auditor
+        from ...node.client.auditing.data_set.auditor import offline_auditor
 
         auditor = partial(
             offline_auditor,
@@ -164,13 +163,13 @@ def verify(
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
 
 
-def _verify_data_set(path: Path, make_auditor: Callable[..., DataSetAuditor], *, as_json: bool) -> int:
+def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], *, as_json: bool) -> int:
     from ...node.client.base.asyncio_bridge import run_offline
 
     output = AuditOutput(None, None, as_json=as_json)
-    with bars(quiet=as_json and output.is_on_terminal) as progress:
-        auditor = make_auditor(on_image=output.add if as_json else None, on_progress=progress)
-        found = run_offline(replace(auditor, on_start=output.start, on_batch=output.add_batch).audit(path))
+    output.prints_loose_files = False
+    with bars(quiet=as_json and output.is_on_terminal) as output.on_progress:
+        found = run_offline(make_auditor(listener=output).audit_data_set(path))
     output.end_data_set(found)
     return output.finish()
 
@@ -185,7 +184,7 @@ def _verify_image(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    from ...node.client.auditing.proof_files import verify_proof
+    from ...node.client.auditing.image.proof_files import verify_proof
 
     result = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
     if isinstance(result, Audit):
@@ -204,7 +203,7 @@ def _verify_result(
     saved: Path, image: Path | None, signers: tuple[str, ...], trust: tuple[Path, ...], *, as_json: bool
 ) -> int:
     from ...media.marks.facts.trust_lists import load_trust_lists
-    from ...node.client.auditing.detection_result_file import check_result_file
+    from ...node.client.auditing.image.detection_result_file import check_result_file
     from ..output_formatting.signed_detection_result import result_json, result_lines
 
     node_keys = [read_hash("--signer", text) for text in signers]

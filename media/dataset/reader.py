@@ -22,9 +22,11 @@ from ...consensus.audit.batch_evidence import is_batch_proof
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.image_records import RECORD_BYTES
 from ..errors import FileRejected, MissingPackageError
-from ..files.file_names import is_litter, is_system_file, system_prefix_of
+from ..files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
 from ..files.file_sources import HEAD_BYTES, StreamSource, read_path, unreadable
+from ..files.image_finder import LeftOut
 from ..files.nested_archives import is_tar_file, open_everything
+from ..files.tar_archive import TAR_SUFFIXES
 from ..files.text_decoding import decode_text
 from ..files.zip_bomb_limits import NestingBudget
 from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
@@ -105,6 +107,7 @@ class Contents:
         self._prefix = "" if location is None else location.prefix
         self._is_scanned = False
         self._is_in_tar = data_set.is_tar
+        self._is_table = isinstance(data_set.source, _OneFile)
         closed = data_set.source.litter
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
@@ -121,6 +124,8 @@ class Contents:
         """The Parquet and Arrow files that can hold images."""
         self.damaged: dict[str, FileRejected] = {}
         """The Parquet and Arrow files that cannot be opened."""
+        self.unopened: dict[str, str] = {}
+        """Why each of the tar archives among `images` cannot be opened."""
         self.charts: list[str] = []
         self.own_files: list[str] = []
         """Facechain's files that are no text."""
@@ -228,7 +233,9 @@ class Contents:
             return FileKind.IMAGE
         try:
             is_special = not self._source.head(self._prefix + name)
-        except FileRejected:
+        except FileRejected as error:
+            if name.lower().endswith(TAR_SUFFIXES):
+                self.unopened[name] = str(error)
             return FileKind.IMAGE if is_visible else FileKind.UNKNOWN
         try:
             with self._open(name) as file:
@@ -309,8 +316,24 @@ class Contents:
         for name in self.hidden_images:
             yield Entry(name=name, read=partial(self.read, name), is_hidden=True)
 
-    def has_sidecars(self) -> bool:
-        """Return whether any image has a JSON file beside it."""
+    def is_plain(self) -> bool:
+        """Return whether scanned contents have only image files: no shards, and no labels that belong to them."""
+        if self._is_table or self._is_in_tar or self.columnar or self.damaged:
+            return False
+        return not (self.tables or self.has_shards() or self._has_sidecars())
+
+    def left_out(self) -> LeftOut:
+        """Name the files of a scanned plain folder that are not among its images."""
+        images = set(self.images) - self.unopened.keys()
+        others = (name for name in self.visible_names() if name not in images)
+        hidden = {system_prefix_of(name) for name in (*self.names, *self._closed)} - {""}
+        return LeftOut(
+            path=self.path,
+            others=tuple(sorted(name for name in others if posixpath.basename(name) != NUMBERING_FILE)),
+            litter=tuple(sorted(hidden)),
+        )
+
+    def _has_sidecars(self) -> bool:
         if not any(name.endswith(".json") for name in self.names):
             return False
         images = (
@@ -368,7 +391,11 @@ class Contents:
 class DataSet:
     """An open folder, archive or table. Open it with `open_data_set`."""
 
-    def __init__(self, path: Path, source: StreamSource, budget: NestingBudget) -> None:
+    def __init__(
+        self, path: Path, source: StreamSource, budget: NestingBudget, over_limit: Sequence[FileRejected] = ()
+    ) -> None:
+        self.over_limit = over_limit
+        """The errors of the inner archives that exceed a limit, and are therefore listed as files."""
         self.path = path
         self.source = source
         self.budget = budget
@@ -401,13 +428,16 @@ class DataSet:
 
 @contextmanager
 def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> Iterator[DataSet]:
-    """Open a folder, an archive, or a Parquet or Arrow file. Raise `error` if it is unreadable or exceeds a limit."""
+    """Open a folder, an archive, or a Parquet or Arrow file. Raise `error` if it is unreadable or too large."""
     budget = NestingBudget()
     if is_columnar_file(path):
         yield DataSet(path, _OneFile(path, error), budget)
         return
-    with open_everything(path, budget, is_image=pillow_decodes, error=error) as source:
-        yield DataSet(path, source, budget)
+    over_limit: list[FileRejected] = []
+    with open_everything(
+        path, budget, is_image=pillow_decodes, on_over_limit=over_limit.append, error=error
+    ) as source:
+        yield DataSet(path, source, budget, over_limit)
 
 
 class _OneFile:

@@ -20,6 +20,7 @@ from zipfile import ZipFile
 
 from ..errors import FileRejected
 from ..formats.identification import MAX_FILE_BYTES, format_of
+from .file_names import is_system_file
 from .file_sources import (
     FILES_MAX,
     FileView,
@@ -88,12 +89,18 @@ def open_container(
 
 @contextmanager
 def open_everything(
-    path: Path, budget: NestingBudget, *, is_image: Callable[[IO[bytes]], bool], error: type[FileRejected]
+    path: Path,
+    budget: NestingBudget,
+    *,
+    is_image: Callable[[IO[bytes]], bool],
+    on_over_limit: Callable[[FileRejected], object],
+    error: type[FileRejected],
 ) -> Iterator[StreamSource]:
     """Open a folder, zip archive or tar archive with all that it holds: hidden files, and archives of both kinds.
 
     Links to files are followed, and damaged inner archives are kept, as `open_container` describes. The archives
     count against `budget`. An inner archive for which `is_image` is true stays a file, since a file can be both.
+    So does one that exceeds a limit, and `on_over_limit` gets its error.
     """
     with ExitStack() as stack:
         opener = _ArchiveOpener(
@@ -102,6 +109,7 @@ def open_everything(
             keep_broken=True,
             everything=True,
             is_image=is_image,
+            on_over_limit=on_over_limit,
             budget=budget,
             error=error,
         )
@@ -166,6 +174,7 @@ class _ArchiveOpener:
     everything: bool = False
     """Whether hidden files are listed, and tar archives are opened."""
     is_image: Callable[[IO[bytes]], bool] | None = None
+    on_over_limit: Callable[[FileRejected], object] | None = None
     budget: NestingBudget = field(default_factory=NestingBudget)
 
     def __post_init__(self) -> None:
@@ -198,11 +207,15 @@ class _ArchiveOpener:
         If it contains no zip files, return `source` itself.
         """
         opened: dict[str, StreamSource | FileRejected] = {}
-        for name in self._archives_in(source, depth):
+        # Visible zip archives come first, so that no hidden or compressed archive uses up their budget.
+        archives = self._archives_in(source, depth)
+        for name in sorted(archives, key=lambda name: is_system_file(name) or not is_archive_name(name)):
             try:
                 opened[name] = self._expand_member(source, name, depth)
             except FileRejected as refusal:
-                if not (self.keep_bombs and isinstance(source, FolderSource)):
+                if self.on_over_limit is not None:
+                    self.on_over_limit(refusal)
+                elif not (self.keep_bombs and isinstance(source, FolderSource)):
                     raise
                 opened[name] = refusal
         if not opened:

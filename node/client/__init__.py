@@ -31,13 +31,12 @@ if TYPE_CHECKING:
     from ...media.verdict.results import Detection, Finding
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .asynchronous import AsyncNodeClient
-    from .auditing.audit import Audit
-    from .auditing.batch_result import BatchAudit, ImageProblem
-    from .auditing.bulk_audit import Audited
-    from .auditing.data_set_audit import verify_batch_proof, verify_data_set
-    from .auditing.data_set_result import BatchShare, DataSetAudit, LooseAudit
-    from .auditing.proof_files import Proof, verify_proof
-    from .auditing.reproduction import Reproduction
+    from .auditing.data_set.auditor import verify_batch_proof, verify_data_set
+    from .auditing.data_set.results import BatchAudit, BatchShare, DataSetAudit, LooseAudit
+    from .auditing.image.audit import Audit
+    from .auditing.image.bulk_audit import Audited, ImageProblem
+    from .auditing.image.proof_files import Proof, verify_proof
+    from .auditing.image.regeneration_result import Reproduction
     from .base.checkpoint_status import Checkpoints
     from .base.data_set_listing import DataSetPage, ListedDataSet
     from .base.errors import (
@@ -170,13 +169,12 @@ _MODULES = {
     "...media.verdict.results": "Detection Finding",
     "...media.watermark.trustmark_reader": "TrustMarkReader",
     ".asynchronous": "AsyncNodeClient",
-    ".auditing.audit": "Audit",
-    ".auditing.batch_result": "BatchAudit ImageProblem",
-    ".auditing.data_set_audit": "verify_batch_proof verify_data_set",
-    ".auditing.data_set_result": "BatchShare DataSetAudit LooseAudit",
-    ".auditing.reproduction": "Reproduction",
-    ".auditing.bulk_audit": "Audited",
-    ".auditing.proof_files": "Proof verify_proof",
+    ".auditing.image.audit": "Audit",
+    ".auditing.data_set.results": "BatchAudit BatchShare DataSetAudit LooseAudit",
+    ".auditing.data_set.auditor": "verify_batch_proof verify_data_set",
+    ".auditing.image.regeneration_result": "Reproduction",
+    ".auditing.image.bulk_audit": "Audited ImageProblem",
+    ".auditing.image.proof_files": "Proof verify_proof",
     ".base.checkpoint_status": "Checkpoints",
     ".base.errors": "CheckFailedError ClientError NotFoundError NoWatermarkError RefusedError UnreachableError UsageError",
     ".base.events": "Event ReceiptEvent TipEvent",

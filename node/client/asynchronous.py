@@ -16,18 +16,18 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
-from .auditing.audit import Audit, audit_hash, audit_image
-from .auditing.batch_result import BatchAudit
-from .auditing.bulk_audit import audit_each
-from .auditing.bulk_inputs import each_input, read_digest, read_target
-from .auditing.data_set_result import DataSetAudit
-from .auditing.image_reading import AuditedImage, open_image, read_image, read_image_file
-from .auditing.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
-from .auditing.trust_store import TrustStore, read_network
+from .auditing.data_set.results import BatchAudit, DataSetAudit
+from .auditing.image.audit import Audit, audit_hash, audit_image
+from .auditing.image.bulk_audit import audit_each
+from .auditing.image.bulk_inputs import each_input, read_target
+from .auditing.image.image_reading import AuditedImage, open_image, read_image, read_image_file
+from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
+from .auditing.trust.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError
 from .base.events import follow
+from .base.hash_parsing import read_digest
 from .base.low_level_client import NodeApi
 from .base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .compliance import SAMPLE_IMAGES
@@ -42,11 +42,11 @@ if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from .auditing.batch_audit import BatchAuditor
-    from .auditing.batch_sources import BatchSources
-    from .auditing.bulk_audit import Audited
-    from .auditing.bulk_inputs import AuditSource
-    from .auditing.proof_files import Proof
+    from .auditing.data_set.auditor import Auditor
+    from .auditing.image.bulk_audit import Audited
+    from .auditing.image.bulk_inputs import AuditSource
+    from .auditing.image.proof_files import Proof
+    from .auditing.trust.node_and_network import NodeAndNetwork
     from .base.data_set_listing import DataSetPage
     from .base.events import Event
     from .base.image_responses import Registration
@@ -188,12 +188,8 @@ class AsyncNodeClient:
             NotFoundError: the batch is not on the node's chain.
             CheckFailedError: the node's answers about the batch are false.
         """
-        from .auditing.data_set_audit import DataSetAuditor
-
-        auditor = self._batch_auditor(regenerate, on_image, on_progress, subset=False)
-        if isinstance(batch, Path):
-            return await DataSetAuditor(auditor=auditor, sources=self._batch_sources()).audit_folder(batch)
-        return await self._batch_sources().audit(auditor, batch)
+        auditor = self._auditor(on_image, on_progress, regenerate=regenerate)
+        return await (auditor.audit_folder(batch) if isinstance(batch, Path) else auditor.audit_named(batch))
 
     async def audit_data_set(
         self,
@@ -217,18 +213,13 @@ class AsyncNodeClient:
             UsageError: `path` cannot be read, exceeds a limit, or has no image.
             CheckFailedError: the node's answers about a batch are false.
         """
-        from .auditing.data_set_audit import DataSetAuditor
+        auditor = self._auditor(on_image, on_progress, regenerate=regenerate, subset=subset)
+        return await auditor.audit_data_set(Path(path))
 
-        return await DataSetAuditor(
-            auditor=self._batch_auditor(regenerate, on_image, on_progress, subset=subset),
-            sources=self._batch_sources(),
-            on_loose_image=None if on_image is None else lambda item, _is_file: on_image(item),
-        ).audit(Path(path))
+    def _node_and_network(self) -> NodeAndNetwork:
+        from .auditing.trust.node_and_network import NodeAndNetwork
 
-    def _batch_sources(self) -> BatchSources:
-        from .auditing.batch_sources import BatchSources
-
-        return BatchSources(
+        return NodeAndNetwork(
             client=self.api,
             trusted=self._trusted,
             data_dir=self._kept_files(),
@@ -236,24 +227,22 @@ class AsyncNodeClient:
             is_network_named=self._network is not None,
         )
 
-    def _batch_auditor(
+    def _auditor(
         self,
-        regenerate: bool | None,  # noqa: FBT001 - private, and passed on from a keyword
         on_image: Callable[[Audited], object] | None,
         on_progress: Callable[[str, int, int], object] | None,
         *,
-        subset: bool,
-    ) -> BatchAuditor:
-        from .auditing.batch_audit import BatchAuditor
+        regenerate: bool | None,
+        subset: bool = False,
+    ) -> Auditor:
+        from .auditing.data_set.auditor import Auditor
+        from .auditing.data_set.listener import AuditListener
 
-        return BatchAuditor(
-            client=self.api,
-            trusted=self._trusted,
-            keeper=self._trust_store(),
+        return Auditor(
+            trust=self._node_and_network(),
             policy=RegenerationPolicy(regenerate=regenerate),
             subset=subset,
-            on_image=on_image,
-            on_progress=on_progress,
+            listener=AuditListener(on_image, on_progress),
         )
 
     async def detect(
@@ -331,12 +320,13 @@ class AsyncNodeClient:
         Raises:
             NotFoundError: no proof is available, or the audit failed in a way that no proof can show.
         """
-        from .auditing.proof_files import fetch_batch_proof, fetch_proof
+        from .auditing.data_set.batch_proofs import fetch_batch_proof
+        from .auditing.image.proof_files import fetch_proof
 
         if isinstance(image, BatchAudit | DataSetAudit):
             audits = (image,) if isinstance(image, BatchAudit) else image.batches
-            async with self._batch_sources().connect(audits[0].source if audits else None) as client:
-                return await fetch_batch_proof(client, image)
+            async with self._node_and_network().of(audits[0].source if audits else None) as there:
+                return await fetch_batch_proof(there.node, image)
         found = image if isinstance(image, Audit) else await self.audit(image)
         return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
 
@@ -386,7 +376,7 @@ class AsyncNodeClient:
         from .fetching.fetch import fetch_and_remember
 
         return await fetch_and_remember(
-            self._batch_sources(), batch, folder, count=count, on_progress=on_progress
+            self._node_and_network(), batch, folder, count=count, on_progress=on_progress
         )
 
     async def compliance(

@@ -298,7 +298,7 @@ async def _resolve_subject(
 
     `subject` is a batch's id, which selects all its images, or the hash or path of one image.
     """
-    from .auditing.image_reading import open_image
+    from .auditing.image.image_reading import open_image
 
     if isinstance(subject, Path):
         digest = (await in_thread(open_image, subject)).digest

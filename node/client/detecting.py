@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .auditing.regenerator import RegenerationPolicy, Regenerator, map_ahead
+from .auditing.image.regenerator import RegenerationPolicy, Regenerator, map_ahead
 from .base.asyncio_bridge import in_thread
 from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from ...media.verdict.registry_search import Lookup
     from ...media.verdict.results import Detection
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from .auditing.reproduction import Reproduction
-    from .auditing.trust_store import TrustStore
+    from .auditing.image.regeneration_result import Reproduction
+    from .auditing.trust.trust_store import TrustStore
     from .base.low_level_client import NodeApi
 
 
@@ -130,8 +130,8 @@ class MarkDetector:
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
         from ...media.verdict.combine_signals import NoLookup
         from ...media.verdict.registry_search import look_up
-        from .auditing.comparing_on_node import UploadingRegistry
-        from .auditing.remote_registry import RemoteRegistry
+        from .auditing.image.comparing_on_node import UploadingRegistry
+        from .auditing.image.remote_registry import RemoteRegistry
 
         registry = (UploadingRegistry if self.upload else RemoteRegistry)(
             client=self.client,

@@ -15,8 +15,8 @@ from .base.blocking_wrapper import BlockingClient, blocking
 if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
     from ...media.watermark.trustmark_reader import TrustMarkReader
-    from .auditing.bulk_audit import Audited
-    from .auditing.bulk_inputs import AuditSource
+    from .auditing.image.bulk_audit import Audited
+    from .auditing.image.bulk_inputs import AuditSource
     from .base.events import Event
     from .base.low_level_client import NodeApi
     from .detecting import Detected

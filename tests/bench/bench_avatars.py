@@ -28,7 +28,7 @@ from facechain.media.matching import cutouts
 from facechain.media.verdict.examine_image import AuditedImage
 from facechain.media.verdict.registry_search import VisualSearch
 from facechain.node.client import NodeClient
-from facechain.node.client.auditing.near_duplicates import _with_cutouts, find_visual_match
+from facechain.node.client.auditing.image.near_duplicates import _with_cutouts, find_visual_match
 from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
 from facechain.node.index.hamming_scan import HashQuery, scan
 from facechain.node.service import clock_ms

@@ -40,7 +40,7 @@ from facechain.consensus.statement import (
     sign_statement,
 )
 from facechain.node.chain.active_chain import ChainState
-from facechain.node.client.auditing.audit import Result, audit_hash
+from facechain.node.client.auditing.image.audit import Result, audit_hash
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document

@@ -13,7 +13,7 @@ from PIL import Image, ImageOps
 from facechain.cli.main import run
 from facechain.media.pixels.pixel_hashing import file_hash
 from facechain.node.client import NodeClient
-from facechain.node.client.auditing.image_reading import read_image
+from facechain.node.client.auditing.image.image_reading import read_image
 from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.commands import Capture, output, report

@@ -14,7 +14,8 @@ from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.regeneration import load_portraits
 from facechain.node.client import ClientError, NodeClient
-from facechain.node.client.auditing import batch_audit, regenerator
+from facechain.node.client.auditing.data_set import batch_check
+from facechain.node.client.auditing.image import regenerator
 from support.chain import PRODUCER
 from support.commands import failure, output
 from support.onnx_generators import write_generator
@@ -161,7 +162,7 @@ def test_later_registration_can_prove_an_image(node, capsys):
 
 def test_sample_is_counted_and_proves_no_batch(node, capsys, monkeypatch):
     register(node, BATCH, 12)
-    for module in (batch_audit, regenerator):
+    for module in (batch_check, regenerator):
         monkeypatch.setattr(module, "SAMPLE_IMAGES", 1)
     text = said(capsys, "audit", BATCH)
     assert "only a random sample of 1 image was" in text
@@ -226,7 +227,7 @@ def test_batch_with_only_clusters_needs_no_table(node, capsys):
 
 
 def test_only_the_photograph_fails_among_portraits_generated_together(node, capsys, monkeypatch):
-    monkeypatch.setattr("facechain.node.client.auditing.regenerator.usable_cores", lambda: 1)
+    monkeypatch.setattr("facechain.node.client.auditing.image.regenerator.usable_cores", lambda: 1)
     register(node, BATCH, 20, instead={11: photograph()})
     found = lines(capsys, "audit", BATCH, "--regenerate", code=2)
     assert [row["regenerated"] for row in found] == [index != 11 for index in range(20)]

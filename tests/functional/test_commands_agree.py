@@ -3,28 +3,24 @@
 Two keys register overlapping batches. The expected answers come from `History`, which restates the rule with sets.
 """
 
+import json
 import random
 import re
+import shutil
 import urllib.request
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 
 import pytest
 
+from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.consensus.reinstatement import Target
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client import (
-    Finding,
     NodeClient,
-    Result,
-    verify_batch_proof,
-    verify_data_set,
-    verify_proof,
 )
-from facechain.node.client.auditing.registration_evidence import CLAIMS_MAX
-from facechain.node.client.fetching.fetch import BatchWithdrawn
+from facechain.node.client.auditing.image.registration_evidence import CLAIMS_MAX
 from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.forms import FORMS, LOOSE_FORMS
 from support.portrait_batches import checkpoint, photograph, put, register
@@ -110,94 +106,94 @@ def client(history, data_dir):
         yield opened
 
 
+@pytest.fixture
+def command(history, data_dir, capsys):
+    """A function that runs a command with --json, and returns its exit code and the objects that it printed."""
+
+    def run_command(*arguments):
+        trust = () if arguments[0] == "list" else ("--trust-network", history.node.genesis.network_id.hex())
+        code = run([*map(str, arguments), *trust, "--json"])
+        text, found = capsys.readouterr().out, []
+        while text := text.lstrip():
+            item, end = json.JSONDecoder().raw_decode(text)
+            text, found = text[end:], [*found, item]
+        return code, found
+
+    return run_command
+
+
 def page(node, path):
     with urllib.request.urlopen(node.url + path) as answer:
         return answer.read().decode()
 
 
-def withdrawn_lines(audit, *arguments, **options):
-    """Return a batch's audit, and the positions of the images whose lines say "withdrawn"."""
-    lines = []
-    found = audit(*arguments, on_image=lines.append, regenerate=False, **options)
-    return found, {index for index, line in enumerate(lines) if line.audit.result is Result.WITHDRAWN}
+def withdrawn_lines(command, *arguments):
+    """Return an audit's exit code, and the pixel hashes of the images whose lines say "withdrawn"."""
+    code, lines = command(*arguments, "--no-regenerate")
+    return code, {line["claims"][0]["story"]["pixel_hash"] for line in lines if line["result"] == "withdrawn"}
 
 
-def check_pixels(history, client, index):
+def check_pixels(history, command, index):
     number = history.first_with(index)
     file, record = history.batches[number].files[index], history.batches[number].records[index]
-    is_withdrawn = history.is_record_withdrawn(number, index)
-    audit = client.audit(file, regenerate=False)
-    network = history.node.genesis.network_id.hex()
     heading = re.search("<h1>.*?</h1>", page(history.node, f"/image/{record.pixel_hash.hex()}"), re.DOTALL)[0]
     answers = {
-        "audit": audit.result is Result.WITHDRAWN,
-        "verify": verify_proof(file, client.proof(audit).content, network=network).result is Result.WITHDRAWN,
-        "detect": client.detect(file, regenerate=False).found.finding is Finding.WITHDRAWN,
-        "page": "withdrawn" in heading,
+        "audit": command("audit", file, "--no-regenerate", "--proof", "image.fcproof")[0],
+        "verify": command("verify", file, "image.fcproof")[0],
+        "detect": command("detect", file, "--no-regenerate")[0],
+        "page": 7 if "withdrawn" in heading else 0,
     }
-    assert answers == dict.fromkeys(answers, is_withdrawn), index
+    assert answers == dict.fromkeys(answers, 7 if history.is_record_withdrawn(number, index) else 0), index
 
 
-def check_batch(history, client, number):
-    batch, expected = history.batches[number], history.withdrawn_in(number)
-    (batch_id,), network = batch.parts, history.node.genesis.network_id.hex()
-    of_folder, in_folder = withdrawn_lines(client.audit_batch, batch.folder)
-    of_id, in_id = withdrawn_lines(client.audit_batch, batch_id)
-    proof = client.proof(of_folder).content
-    offline, in_proof = withdrawn_lines(verify_batch_proof, batch.folder, proof, network=network)
-    flagged = re.findall(r'image/(\w+)" class="against"', page(history.node, f"/statement/{batch_id.hex()}"))
+def check_batch(history, client, command, number):
+    """Compare the answers about a batch, and save its proof file."""
+    batch, withdrawn, proof = history.batches[number], history.withdrawn_in(number), f"{number}.fcproof"
+    (batch_id,), expected = batch.parts, {batch.records[index].pixel_hash.hex() for index in withdrawn}
     answers = {
-        "folder": in_folder,
-        "id": in_id,
-        "verify": in_proof,
-        "page": {index for index, record in enumerate(batch.records) if record.pixel_hash.hex() in flagged},
-        "compliance": set(map(int, client.compliance(batch_id, sample=1).withdrawn)),
+        "folder": withdrawn_lines(command, "audit", batch.folder, "--proof", proof),
+        "id": withdrawn_lines(command, "audit", batch_id.hex()),
+        "verify": withdrawn_lines(command, "verify", batch.folder, proof),
     }
-    assert answers == dict.fromkeys(answers, expected), number
-    assert {found.exit_code for found in (of_folder, of_id, offline)} == {7 if expected else 0}
+    assert answers == dict.fromkeys(answers, (7 if expected else 0, expected)), number
+    flagged = re.findall(r'image/(\w+)" class="against"', page(history.node, f"/statement/{batch_id.hex()}"))
+    assert set(flagged) == expected
+    assert set(map(int, client.compliance(batch_id, sample=1).withdrawn)) == withdrawn
+    assert client.audit_batch(batch.folder, regenerate=False).exit_code == (7 if expected else 0)
 
 
-def check_form(history, client, number, form):
+def check_form(history, command, number, form):
     """The author's own folder, with its withdrawn images, in another form. Loose images are judged by their pixels."""
-    batch, network = history.batches[number], history.node.genesis.network_id.hex()
-    proofs = [
-        client.proof(client.audit_batch(item.parts[0], regenerate=False)).content for item in history.batches
-    ]
-    (batch.folder / "batch.fcproof").write_bytes(proofs[number])
+    batch, proofs = history.batches[number], [f"{other}.fcproof" for other in range(len(history.batches))]
+    shutil.copy(proofs[number], batch.folder / "batch.fcproof")
     path = FORMS[form](batch.folder, Path(f"form{number}"))
-    expected = history.withdrawn_in(number)
+    withdrawn = history.withdrawn_in(number)
     if form in LOOSE_FORMS:
-        expected = {
-            index for index in expected if history.is_record_withdrawn(history.first_with(index), index)
+        withdrawn = {
+            index for index in withdrawn if history.is_record_withdrawn(history.first_with(index), index)
         }
-    for audit in (client.audit_data_set, partial(verify_data_set, proofs=proofs, network=network)):
-        lines = []
-        assert audit(path, regenerate=False, on_image=lines.append).exit_code == (7 if expected else 0), form
-        withdrawn = {line.audit.digest for line in lines if line.audit.result is Result.WITHDRAWN}
-        assert withdrawn == {batch.records[index].pixel_hash for index in expected}, form
+    expected = (7 if withdrawn else 0, {batch.records[index].pixel_hash.hex() for index in withdrawn})
+    assert withdrawn_lines(command, "audit", path) == expected, form
+    assert withdrawn_lines(command, "verify", path, *proofs) == expected, form
 
 
-def check_fetch(history, client, number, folder):
+def check_fetch(history, command, number, folder):
     batch, withdrawn = history.batches[number], history.withdrawn_in(number)
+    code, printed = command("fetch", batch.parts[0].hex(), "--out", folder)
     if history.is_whole_withdrawn(number):
-        with pytest.raises(BatchWithdrawn):
-            client.fetch(batch.parts[0], folder)
+        assert code == 7
         return
-    fetched = client.fetch(batch.parts[0], folder)
     left = set(range(len(batch.files))) - withdrawn - history.erased_in(number)
-    assert set(map(int, fetched.withdrawn)) == withdrawn
+    assert set(map(int, printed[0]["withdrawn"])) == withdrawn
     assert {int(file.stem) for file in (folder / "images").iterdir()} == left
-    assert fetched.exit_code == (0 if left else 7 if len(withdrawn) == len(batch.files) else 1)
-    found = client.audit_batch(folder, regenerate=False)
-    network = history.node.genesis.network_id.hex()
-    offline = verify_batch_proof(folder, client.proof(found).content, network=network, regenerate=False)
-    assert (found.exit_code, offline.exit_code) == (0, 0)
+    assert code == (0 if left else 7 if len(withdrawn) == len(batch.files) else 1)
+    assert [command(name, folder, "--no-regenerate")[0] for name in ("audit", "verify")] == [0, 0]
     if FALSE in left:
-        assert client.audit_batch(folder).result is client.audit(batch.files[FALSE]).result is Result.FAILED
+        assert [command("audit", path)[0] for path in (folder, batch.files[FALSE])] == [2, 2]
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_commands_agree_after_random_withdrawals(history, client, seed):
+def test_commands_agree_after_random_withdrawals(history, client, command, seed):
     rng = random.Random(seed)
     for count in rng.sample(SIZES, len(SIZES)):
         history.add(count, rng.choice((SUBMITTER, PRODUCER)) if history.batches else PRODUCER)
@@ -209,12 +205,13 @@ def test_commands_agree_after_random_withdrawals(history, client, seed):
         history.act(rng)
     checkpoint(history.node)
     for index in range(max(SIZES)):
-        check_pixels(history, client, index)
+        check_pixels(history, command, index)
     for number in range(len(SIZES)):
-        check_batch(history, client, number)
-        check_form(history, client, number, list(FORMS)[(seed * len(SIZES) + number) % len(FORMS)])
+        check_batch(history, client, command, number)
+    for number in range(len(SIZES)):
+        check_form(history, command, number, list(FORMS)[(seed * len(SIZES) + number) % len(FORMS)])
         for name in ("early", "late"):
-            check_fetch(history, client, number, Path(f"{name}{number}"))
+            check_fetch(history, command, number, Path(f"{name}{number}"))
 
 
 def test_withdrawal_in_a_batch_beyond_the_registrations_that_an_audit_reads(history, client):

@@ -347,3 +347,14 @@ def test_files_that_datasets_writes_are_proven(check, tmp_path):
             assert ("Proven:" in text, state in text, "not checked" in text.lower()) == (True, True, False), (
                 text
             )
+
+
+def test_archive_beyond_the_limits_does_not_turn_off_the_label_check(check, monkeypatch):
+    monkeypatch.setattr("facechain.media.files.zip_bomb_limits.INNER_BYTES", 2**16)
+    masks = tarred({"masks.npy": bytes(2**22)}, "w:gz")
+    for folder, code in ((OUT, 0), (Path("changed"), 2)):
+        written(FORMS["renamed, with CSV"](FACES, folder) / "masks.tar.gz", masks)
+        assert "Not checked: masks.tar.gz." in check(folder, code=code, offline_code=3)[0]
+        edit_rows(lambda row: row | {"sex": "other"})(FACES)
+    (OUT / "labels.csv").unlink()
+    assert "left out: masks.tar.gz" in check(OUT, offline_code=3)[0]

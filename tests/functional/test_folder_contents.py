@@ -17,7 +17,7 @@ from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.formats.chunks import png_chunk, png_chunks
 from facechain.node.client import NodeClient, verify_data_set
-from facechain.node.client.auditing import batch_audit
+from facechain.node.client.auditing.data_set import batch_check
 from support.commands import output
 from support.portrait_batches import checkpoint, photograph, put, register
 from support.smuggling import (
@@ -258,6 +258,6 @@ def test_sample_is_drawn_from_the_files_that_are_there(node, tmp_path, monkeypat
     for index in range(1, 8):
         put(node, Retract(target=batch.parts[0], record=index, reason="to thin the sample out"))
         batch.files[index].unlink()
-    monkeypatch.setattr(batch_audit, "SAMPLE_IMAGES", 1)
+    monkeypatch.setattr(batch_check, "SAMPLE_IMAGES", 1)
     with NodeClient() as client:
         assert [client.audit_batch(batch.folder).tried for _ in range(6)] == [1] * 6

@@ -14,7 +14,7 @@ from facechain.consensus.audit.light_client import ProvenHeader
 from facechain.consensus.audit.role_and_header_files import RoleFile, encode_frames, encode_headers_file
 from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.enums_and_permissions import Role
-from facechain.node.client.auditing.header_chain import HeaderChain
+from facechain.node.client.auditing.trust.header_chain import HeaderChain
 from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis
@@ -169,7 +169,7 @@ def follow(chain: HeaderChain, node: ShownNode) -> None:
 def test_a_reorganisation_of_the_node_is_followed(
     depth: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("facechain.node.client.auditing.header_chain.PAGE_HEADERS", 7)
+    monkeypatch.setattr("facechain.node.client.auditing.trust.header_chain.PAGE_HEADERS", 7)
     builder = ChainBuilder(make_genesis())
     blocks = builder.mine_many(60)
     chain, node = HeaderChain(builder.genesis), ShownNode(builder)
@@ -194,7 +194,7 @@ def test_a_reorganisation_of_the_node_is_followed(
 
 @pytest.mark.parametrize("lie", ["one header", "one page", "another branch"])
 def test_headers_that_make_no_progress_end_the_download(lie, monkeypatch):
-    monkeypatch.setattr("facechain.node.client.auditing.header_chain.PAGE_HEADERS", 3)
+    monkeypatch.setattr("facechain.node.client.auditing.trust.header_chain.PAGE_HEADERS", 3)
     builder = ChainBuilder(make_genesis())
     builder.mine_many(3)
     node = ShownNode(builder)

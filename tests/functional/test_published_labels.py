@@ -192,7 +192,9 @@ def test_labels_beyond_the_download_limit_are_named_as_not_checked(batch, capsys
         (size, "have their registered labels."),
         (size - 1, "as far as they were checked"),
     ):
-        monkeypatch.setattr("facechain.node.client.auditing.batch_labels.DOWNLOAD_BYTES_MAX", limit)
+        monkeypatch.setattr(
+            "facechain.node.client.auditing.data_set.label_comparison.DOWNLOAD_BYTES_MAX", limit
+        )
         assert sentence in said(capsys, "audit", copy)
 
 

@@ -22,7 +22,7 @@ from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
-from facechain.node.client.auditing.image_reading import open_image
+from facechain.node.client.auditing.image.image_reading import open_image
 from facechain.node.client.base.node_requests import read_answer
 from facechain.node.client.base.responses import (
     Account,

@@ -25,8 +25,8 @@ from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
 from facechain.consensus.audit.proof_file_format import Evidence
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.payloads import Checkpoint
-from facechain.node.client.auditing.audit import audit_hash
-from facechain.node.client.auditing.trust_store import TrustStore
+from facechain.node.client.auditing.image.audit import audit_hash
+from facechain.node.client.auditing.trust.trust_store import TrustStore
 from facechain.node.client.base.errors import ClientError
 from facechain.node.client.base.low_level_client import NodeApi
 from support.api_thread import ApiThread

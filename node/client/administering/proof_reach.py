@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.checkpoint_chain import MAX_LINKS, check_links
 from ....consensus.base.errors import ConsensusError
-from ..auditing.trust_store import fetch_links
+from ..auditing.trust.trust_store import fetch_links
 from ..base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:

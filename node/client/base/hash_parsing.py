@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from .errors import UsageError
+
 HASH_DIGITS: Final = 64
 SHORT_ID_DIGITS: Final = 12
 """The fewest digits by which a batch can be named."""
@@ -18,6 +20,17 @@ def parse_hash(text: str) -> bytes | None:
     """Parse 64 hex digits into 32 bytes, ignoring whitespace and a `0x` or `sha256:` prefix. Return None if invalid."""
     digits = _digits(text)
     return bytes.fromhex(digits) if _DIGITS.fullmatch(digits) else None
+
+
+def read_digest(text: str) -> bytes:
+    """Parse a hash in hex. Raise UsageError if it is invalid."""
+    found = parse_hash(text)
+    if found is None:
+        raise UsageError(
+            f"{text!r} is not a hash of {HASH_DIGITS} hex digits",
+            advice="to name a file, pass a pathlib.Path",
+        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+    return found
 
 
 def parse_short_id(text: str) -> str | None:

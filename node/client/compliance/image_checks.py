@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
 from ....media.verdict.registry_search import VisualSearch, look_up
-from ..auditing.remote_registry import RemoteRegistry
+from ..auditing.image.remote_registry import RemoteRegistry
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UsageError
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from ....consensus.image_records import Record
     from ....consensus.statement import BatchHeader
     from ....media.watermark.trustmark_reader import TrustMarkReader
-    from ..auditing.trust_store import TrustStore
+    from ..auditing.trust.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
 
 COPY_QUALITY: Final = 75

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.watermark.trustmark_reader import TrustMarkReader
-from ..auditing.registered_batch import read_registered_batch
+from ..auditing.data_set.batch_download import read_registered_batch
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, RefusedError, UsageError
 from ..base.node_requests import NotANode
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.marks.facts.trust_lists import TrustLists
-    from ..auditing.trust_store import TrustStore
+    from ..auditing.trust.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
 
 

@@ -12,7 +12,7 @@ from ....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, 
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.bounded_read import read_file
-from ..auditing.batch_labels import ChainLabels
+from ..auditing.data_set.label_comparison import ChainLabels
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused, NotANode

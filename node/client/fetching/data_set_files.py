@@ -14,7 +14,7 @@ from ....media.dataset.table import CLUSTER, FILE_NAME, image_stem, read_metadat
 from ....media.dataset.title import title_of
 from ....media.files.file_names import is_litter
 from ....media.files.temporary import is_temporary
-from ..auditing.batch_labels import ChainLabels
+from ..auditing.data_set.label_comparison import ChainLabels
 from ..base.errors import RefusedError
 
 if TYPE_CHECKING:

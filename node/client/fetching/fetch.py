@@ -24,14 +24,12 @@ from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
-from ...settings.data_dir import DataDir
-from ..auditing.audit import audit_hash
-from ..auditing.batch_labels import ChainLabels
-from ..auditing.batch_member_audit import is_proven_gone
-from ..auditing.batch_proof_files import ProofReader
-from ..auditing.fetched_batches import FetchedBatches
-from ..auditing.registered_batch import portable_evidence, read_registered_batch, read_with_other_parts
-from ..auditing.trust_store import read_network, trust_store
+from ..auditing.data_set.batch_download import portable_evidence, read_registered_batch, read_with_other_parts
+from ..auditing.data_set.batch_proofs import ProofReader
+from ..auditing.data_set.label_comparison import ChainLabels
+from ..auditing.data_set.member_audit import is_proven_gone
+from ..auditing.image.audit import audit_hash
+from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
 from .authors_labels import AuthorsLabels, gather_labels
@@ -44,8 +42,7 @@ from .results import FetchedBatch
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.dataset.published_labels import PublishedLabels
-    from ..auditing.batch_sources import BatchSources
-    from ..auditing.trust_store import TrustStore
+    from ..auditing.trust.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
     from ..submitting.delivery import Progress
 
@@ -65,7 +62,7 @@ class BatchWithdrawn(RefusedError):
 
 
 async def fetch_and_remember(
-    sources: BatchSources,
+    trust: NodeAndNetwork,
     batch: BatchLink | bytes | str,
     folder: Path | None,
     *,
@@ -73,21 +70,21 @@ async def fetch_and_remember(
     on_progress: Progress,
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names, and remember its node and network for later audits."""
-    source = await sources.find(batch)
-    async with sources.connect(source) as client:
+    source = await trust.find(batch)
+    async with trust.of(source) as there:
         found = await fetch_batch(
-            client,
+            there.node,
             source.batch,
             folder,
-            keeper=sources.keeper(source),
+            keeper=there.keeper,
             is_link=isinstance(batch, BatchLink),
             count=count,
             on_progress=on_progress,
         )
     try:
-        await in_thread(FetchedBatches(sources.data_dir.fetched).remember, replace(source, batch=found.batch))
+        await in_thread(trust.fetched.remember, replace(source, batch=found.batch))
     except OSError as error:
-        warning = f"cannot write to {sources.data_dir.fetched} ({error.strerror}), so an audit needs --api and --trust-network"
+        warning = f"cannot write to the data directory ({error.strerror}), so an audit needs --api and --trust-network"
         found = replace(found, warnings=(*found.warnings, warning))
     return replace(found, network_from_link=source.is_from_link)
 
@@ -131,10 +128,8 @@ def restore_batch(
         CheckFailedError: the proof is invalid, or you have no trust anchor for it.
         RefusedError: the batch cannot be generated again or is withdrawn, or the folder holds other files.
     """
-    directory = None if data_dir is None else DataDir(root=data_dir)
-    trusted = read_network(network, directory)
-    keeper = None if directory is None else trust_store(trusted, directory)
-    reader = ProofReader(trusted=trusted, keeper=keeper, headers=headers)
+    trust = NodeAndNetwork.offline(network, data_dir)
+    reader = ProofReader(trust=trust, headers=headers)
     batch = reader.read_one(proof)
     _check_available(batch, is_offline=True)
     try:
@@ -147,7 +142,7 @@ def restore_batch(
         ) from error
     folder = default_folder(batch) if folder is None else Path(folder)
     batch = _with_known_withdrawals(batch, folder, reader)
-    return run_offline(_fill(folder, batch, None, keeper, count=count, on_progress=on_progress))
+    return run_offline(_fill(folder, batch, None, trust.keeper, count=count, on_progress=on_progress))
 
 
 def _with_known_withdrawals(batch: RegisteredBatch, folder: Path, reader: ProofReader) -> RegisteredBatch:

@@ -25,8 +25,7 @@ from ....media.errors import (
 )
 from ....media.marks.generator_model import Model
 from ...settings.data_dir import DataDir
-from ..auditing.bulk_inputs import read_digest
-from ..auditing.trust_store import read_network
+from ..auditing.trust.trust_store import read_network
 from ..base.api_tokens import api_token
 from ..base.asyncio_bridge import in_thread
 from ..base.checkpoint_status import MARGIN_BLOCKS
@@ -39,6 +38,7 @@ from ..base.errors import (
     UnreachableError,
     UsageError,
 )
+from ..base.hash_parsing import read_digest
 from ..base.low_level_client import POLL_SECONDS, NodeApi
 from ..base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from ..submitting.key_rotation_lookup import successors

@@ -10,7 +10,7 @@ from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.privacy.report import data_of_run
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.resumed_settings import read_resumed_settings
-from facechain.node.client.auditing.header_chain import HeaderChain
+from facechain.node.client.auditing.trust.header_chain import HeaderChain
 from facechain.node.client.base.errors import UsageError
 
 FAR_TOO_LARGE = 2**40

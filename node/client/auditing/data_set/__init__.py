@@ -1,0 +1,1 @@
+"""Audits batches and data sets, with their labels and other files. The module `auditor` lists the steps."""

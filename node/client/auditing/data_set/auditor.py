@@ -1,0 +1,308 @@
+"""The auditor of batches and data sets, which the commands `audit` and `verify` and the Python client all use.
+
+It works through a node, or offline from the proof files of batches. `Auditor.audit_data_set` lists the steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias
+
+from .....media.dataset.card_check import Listing
+from .....media.dataset.layout import IMAGES
+from .....media.dataset.link import BatchLink
+from .....media.dataset.reader import Contents, DataSet, open_data_set, stem_of
+from .....media.errors import MissingPackageError
+from .....media.files.image_finder import join_names
+from ...base.asyncio_bridge import in_thread, run_offline
+from ...base.errors import ExitCode, NotFoundError, RefusedError, UsageError
+from ...batch.batch_rejection import BatchRejected
+from ...submitting.outbox import Outbox
+from ..image.regenerator import RegenerationPolicy
+from ..trust.node_and_network import NodeAndNetwork
+from .batch_check import check_batch
+from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
+from .batch_proofs import ProofReader, choose_proof
+from .claimed_batch import find_folder_batch, named_in
+from .listener import AuditListener
+from .loose_check import LooseCheck
+from .results import DataSetAudit
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import RegisteredBatch
+    from ..image.bulk_audit import Audited
+    from ..trust.fetched_batches import BatchSource
+    from .results import BatchAudit
+
+_Found: TypeAlias = "tuple[Contents, RegisteredBatch, BatchSource | None]"
+"""A batch folder with its verified batch, and with its own node and network if it has those."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Auditor:
+    """Audits batches and data sets. Without a node in `trust`, their batches come from proof files."""
+
+    trust: NodeAndNetwork
+    policy: RegenerationPolicy
+    subset: bool = False
+    """Whether images may be missing or moved."""
+    spares_plain_folders: bool = True
+    """Whether only the visible images of a data set without batch folders can fail it, as in `audit`.
+
+    Its other files are then only named. `verify` holds every file against the proofs.
+    """
+    proofs: Sequence[Path | bytes] = ()
+    """The proof files that the user named, or their bytes."""
+    headers: Path | None = None
+    listener: AuditListener = field(default_factory=AuditListener)
+
+    async def audit_data_set(self, path: Path) -> DataSetAudit:
+        """Audit a folder, an archive, or a Parquet or Arrow file.
+
+        1. List every file, also the hidden ones and those in inner archives.
+        2. Without a node, verify the proof files.
+        3. Find the batch that each batch folder claims to be, and verify its registration.
+        4. Find out what the other files are, and read their tables, which may have labels for the batch folders.
+        5. Check each batch folder as a whole: its images, its labels and its other files.
+        6. Check each remaining image by its pixels, with its labels.
+
+        Raises:
+            UsageError: the data set cannot be read, exceeds a limit, or has no image.
+        """
+        # 1. List every file.
+        async with _opened(path) as data_set:
+            is_strict = self.subset or not self.spares_plain_folders or bool(data_set.batches)
+            _check_limits(data_set, is_strict=is_strict)
+            # 2. Verify the proof files.
+            proofs = await in_thread(self._read_proofs, data_set)
+            # 3. Find the batches.
+            found, unknown, rest = await self._find_batches(data_set, proofs)
+            # 4. Sort the other files.
+            if rest is not None:
+                await in_thread(rest.scan)
+                if not (found or len(rest) or rest.damaged):
+                    raise _no_image(rest)
+            # 5. Check the batch folders.
+            batches, in_batches = await self._check_folders(found, rest)
+            # 6. Check the remaining images.
+            loose = None
+            if rest is not None:
+                is_strict = self.subset or not self.spares_plain_folders or bool(batches)
+                loose = await LooseCheck(self, rest, proofs=proofs, is_strict=is_strict).run(in_batches)
+                if not (batches or loose.images):
+                    raise _no_image(rest)
+        return DataSetAudit(path=path, batches=batches, loose=loose, unknown=unknown)
+
+    async def audit_folder(self, path: Path) -> BatchAudit:
+        """Audit a folder or archive that is one batch. Raise NotFoundError if the node does not have that."""
+        async with _opened(path) as data_set:
+            _check_limits(data_set, is_strict=True)
+            proofs = await in_thread(self._read_proofs, data_set)
+            found = await self._find_batch(data_set.only_batch(), proofs, is_only=True)
+            return (await self._check_folders([found], None))[0][0]
+
+    async def audit_named(self, given: BatchLink | bytes | str) -> BatchAudit:
+        """Audit the records of the batch that a link, an id or the start of an id names."""
+        source = await self.trust.find(given)
+        async with self.trust.of(source) as there:
+            if isinstance(given, BatchLink):
+                batch = await read_with_other_parts(
+                    there.node, source.batch, trusted=there.trusted, keeper=there.keeper
+                )
+            else:
+                batch = await self.read_batch(source.batch, there)
+            return await replace(self, trust=there).audit_records(batch)
+
+    async def read_batch(self, batch: bytes, there: NodeAndNetwork | None = None) -> RegisteredBatch:
+        """Read the batch that the id of a part or a group means. A group that the user sent means the user's parts."""
+        there = there or self.trust
+        parts: Sequence[bytes] = ()
+        if there.trusted == self.trust.trusted and there.data_dir is not None:
+            parts = await in_thread(Outbox.of(there.data_dir).parts_of, batch)
+        return await read_registered_batch(
+            there.node, parts or batch, trusted=there.trusted, keeper=there.keeper
+        )
+
+    async def audit_records(self, batch: RegisteredBatch) -> BatchAudit:
+        """Audit the pixel hashes of a verified batch, and no files."""
+        return await check_batch(self, batch, None)
+
+    def _read_proofs(self, data_set: DataSet) -> list[RegisteredBatch]:
+        if self.trust.client is not None:
+            return []
+        return ProofReader(trust=self.trust, given=self.proofs, headers=self.headers).read(data_set)
+
+    async def _find_batches(
+        self, data_set: DataSet, proofs: Sequence[RegisteredBatch]
+    ) -> tuple[list[_Found], dict[Path, ExitCode], Contents | None]:
+        """Return the batch folders, those whose batches the node cannot show, and all other files if there are any."""
+        if len(proofs) == 1 and not data_set.batches and _has_layout_of(data_set, proofs[0]):
+            return [await self._find_batch(data_set.only_batch(), proofs, is_only=True)], {}, None
+        folders, rest = data_set.divide(data_set.batches)
+        found, unknown = [], {}
+        for folder in folders:
+            try:
+                found.append(await self._find_batch(folder, proofs, is_only=len(folders) == 1))
+            except (BatchPruned, NotFoundError) as error:
+                unknown[folder.path] = (
+                    ExitCode.UNVOUCHED if isinstance(error, BatchPruned) else error.exit_code
+                )
+                self.listener.note(f"{error}. Its images are audited one by one.")
+        if unknown:
+            rest = data_set.divide([folder.location for folder, *_ in found if folder.location is not None])[
+                1
+            ]
+        return found, unknown, rest if rest.names or not found else None
+
+    async def _find_batch(
+        self, folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only: bool
+    ) -> _Found:
+        trust = self.trust
+        if trust.client is None:
+            return folder, await in_thread(partial(choose_proof, folder, proofs, is_only=is_only)), None
+        named = await in_thread(named_in, folder)
+        source = None if named is None else await trust.remembered(named.batch, named.network_id)
+        if source is not None:
+            async with trust.of(source) as there:
+                batch = await find_folder_batch(
+                    there.node, folder, trusted=there.trusted, keeper=there.keeper
+                )
+            # The folder's files can name the fetched batch and still lead to another one.
+            if batch.id == source.batch:
+                return folder, batch, source
+        batch = await find_folder_batch(trust.node, folder, trusted=trust.trusted, keeper=trust.keeper)
+        return folder, batch, None
+
+    async def _check_folders(
+        self, found: list[_Found], rest: Contents | None
+    ) -> tuple[tuple[BatchAudit, ...], Listing]:
+        """Check the batch folders, and list their files for a card among the `rest`. This empties `found`."""
+        batches, listing = [], Listing()
+        while found:  # each folder's tables are dropped when it is done
+            folder, batch, source = found.pop(0)
+            await in_thread(folder.scan, rest)
+            self.listener.start(folder, is_plain=False)
+            async with self.trust.of(source) as there:
+                batches.append(await check_batch(replace(self, trust=there), batch, folder))
+            self.listener.batch(batches[-1])
+            if rest is not None and folder.location is not None:
+                listing.add(folder, folder.location.prefix)
+        return tuple(batches), listing
+
+
+@asynccontextmanager
+async def _opened(path: Path) -> AsyncIterator[DataSet]:
+    with ExitStack() as stack:
+        try:
+            yield await in_thread(stack.enter_context, open_data_set(path, error=BatchRejected))
+        except MissingPackageError as error:
+            raise RefusedError(error.message, advice=error.hint) from error
+
+
+def _check_limits(data_set: DataSet, *, is_strict: bool) -> None:
+    """Refuse a data set with an inner archive that exceeds a limit, unless that only lies beside a folder's images."""
+    if not data_set.over_limit:
+        return
+    if is_strict or data_set.is_tar or data_set.divide(())[1].has_shards():
+        raise data_set.over_limit[0]
+
+
+def _has_layout_of(data_set: DataSet, batch: RegisteredBatch) -> bool:
+    """Return whether a folder without a registration file is laid out as this batch's folder."""
+    stems = {stem_of(name) for name in data_set.source.names if name.startswith(f"{IMAGES}/")}
+    return any(member.stem in stems for member in batch.images())
+
+
+def _no_image(contents: Contents) -> UsageError:
+    remarks = [f"{name} ({remark})" if remark else name for name, remark in contents.not_checked.items()]
+    others = remarks or list(contents.visible_names())
+    return BatchRejected(
+        f"{contents.path} contains no image" + (f", only {join_names(others)}" if others else "")
+    )
+
+
+def offline_auditor(
+    proofs: Sequence[Path | bytes],
+    *,
+    regenerate: bool | None,
+    subset: bool,
+    network: Path | str | None,
+    headers: Path | None,
+    data_dir: Path | None,
+    listener: AuditListener,
+) -> Auditor:
+    """Return the auditor of `verify`, which asks no node. The arguments are those of `verify_data_set`."""
+    return Auditor(
+        trust=NodeAndNetwork.offline(network, data_dir),
+        policy=RegenerationPolicy(regenerate=regenerate),
+        subset=subset,
+        spares_plain_folders=False,
+        proofs=proofs,
+        headers=headers,
+        listener=listener,
+    )
+
+
+def verify_data_set(
+    path: Path,
+    proofs: Sequence[Path | bytes] = (),
+    *,
+    regenerate: bool | None = None,
+    subset: bool = False,
+    network: Path | str | None = None,
+    headers: Path | None = None,
+    data_dir: Path | None = None,
+    on_image: Callable[[Audited], object] | None = None,
+    on_progress: Callable[[str, int, int], object] | None = None,
+) -> DataSetAudit:
+    """Audit a data set without a node. The arguments are those of `verify_proof` and `NodeClient.audit_data_set`.
+
+    `proofs` has the proof files of its batches. Without any, those inside the data set are used.
+
+    Raises:
+        UsageError: a file is malformed, or a proof is lacking.
+        CheckFailedError: a proof or the headers are invalid, or belong to another network.
+    """
+    auditor = offline_auditor(
+        proofs,
+        regenerate=regenerate,
+        subset=subset,
+        network=network,
+        headers=headers,
+        data_dir=data_dir,
+        listener=AuditListener(on_image, on_progress),
+    )
+    return run_offline(auditor.audit_data_set(path))
+
+
+def verify_batch_proof(
+    folder: Path,
+    proof: Path | bytes,
+    *,
+    regenerate: bool | None = None,
+    network: Path | str | None = None,
+    headers: Path | None = None,
+    data_dir: Path | None = None,
+    on_image: Callable[[Audited], object] | None = None,
+    on_progress: Callable[[str, int, int], object] | None = None,
+) -> BatchAudit:
+    """Audit a batch folder without a node. The arguments are those of `verify_proof` and `NodeClient.audit_batch`.
+
+    Raises:
+        UsageError: a file is malformed.
+        CheckFailedError: the proof or the headers are invalid, or belong to another network.
+    """
+    auditor = offline_auditor(
+        [proof],
+        regenerate=regenerate,
+        subset=False,
+        network=network,
+        headers=headers,
+        data_dir=data_dir,
+        listener=AuditListener(on_image, on_progress),
+    )
+    return run_offline(auditor.audit_folder(folder))

@@ -1,0 +1,290 @@
+"""Reads a whole batch from a node that may lie, and verifies it against the chain.
+
+This module decides what to request. The checks are in `consensus.audit.batch_evidence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from .....consensus.audit.batch_evidence import (
+    MAX_PARTS,
+    BatchEvidence,
+    BatchPart,
+    PartEvidence,
+    RegisteredBatch,
+    verify_batch,
+)
+from .....consensus.audit.batch_groups import GroupMember, choose_parts
+from .....consensus.audit.combine_registrations import result_of
+from .....consensus.audit.judgement import Result, TrustAnchors
+from .....consensus.audit.proof_file_format import Evidence
+from .....consensus.base.errors import ConsensusError, ProofError
+from .....consensus.enums_and_permissions import Kind
+from .....consensus.payloads import ImageBatch
+from .....consensus.statement import Statement, group_id
+from .....consensus.withhold_or_erase_requests import FileState
+from ...base.asyncio_bridge import in_thread
+from ...base.errors import CheckFailedError, NotFoundError, RefusedError
+from ...base.responses import Fields
+from ..image.registration_evidence import TIP_TRIES, anchors_cover, genesis_of
+
+if TYPE_CHECKING:
+    from .....consensus.image_records import Records
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+
+IMAGES_TRIED: Final = 8
+"""Most images of a part that are tried for its proof. A node lists only the oldest registrations of each."""
+SEARCHED_PAGES_MAX: Final = 2_000
+"""Most pages of batches that are read from an old node, so that one which invents batches cannot go on for ever."""
+
+
+class BatchPruned(RefusedError):
+    """The node has deleted blocks that are needed to read a batch."""
+
+    def __init__(self, batch: bytes) -> None:
+        super().__init__(
+            f"the node has pruned the blocks that prove batch {batch.hex()}",
+            advice="ask another node, which keeps all blocks, with --api",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _ListedPart:
+    """A part as the node lists it, with the image and the registration number by which its proof is requested."""
+
+    id: bytes
+    records: Records
+    seed: bytes | None
+    withdrawn: frozenset[int]
+    erased: frozenset[int]
+    pixel_hash: bytes
+    registration: int
+
+
+async def read_registered_batch(
+    client: NodeApi,
+    batch: bytes | Sequence[bytes],
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None = None,
+    whole: bool = False,
+) -> RegisteredBatch:
+    """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
+
+    A part's id means that part alone, unless `whole` is set. The caller must look at the batch's `result`, which says
+    whether its chain is the trusted one and whether it was withdrawn.
+
+    Raises:
+        NotFoundError: no such batch is on the node's chain.
+        BatchPruned: the node no longer has the batch's records or their proof.
+        CheckFailedError: the node's answers are false.
+    """
+    ids = await _part_ids(client, batch, whole=whole) if isinstance(batch, bytes) else tuple(batch)
+    try:
+        if len(ids) > MAX_PARTS or len(set(ids)) != len(ids):
+            raise ProofError("parts", expected=f"at most {MAX_PARTS} different ones", got=len(ids))
+        parts = [await _list_part(client, part) for part in ids]
+        evidence, own = await _evidence_at_tip(client, parts, trusted, keeper)
+        found = await in_thread(verify_batch, evidence, own)
+        if found.result is Result.UNVOUCHED and trusted is not None:
+            found = await in_thread(verify_batch, await _evidence(parts, client.linked_evidence), own)
+        if isinstance(batch, bytes):
+            _check_requested(found, batch, whole=whole)
+    except ConsensusError as error:
+        raise CheckFailedError(
+            f"the node's answer about the batch is not valid: {error.message}", advice="ask another node"
+        ) from error
+    if keeper is not None:
+        await in_thread(keeper.remember, found.seen)
+    return found
+
+
+async def read_with_other_parts(
+    client: NodeApi, batch: bytes, *, trusted: bytes | None, keeper: TrustStore | None
+) -> RegisteredBatch:
+    """Read what the page of an id shows: the whole batch, or one part alone if the others are not on the chain."""
+    with suppress(NotFoundError):
+        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
+    return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
+
+
+async def portable_evidence(client: NodeApi, batch: RegisteredBatch) -> BatchEvidence:
+    """Return evidence of a verified batch that leads to a checkpoint, so that others need only the genesis file.
+
+    Return the batch's own evidence if no checkpoint covers the batch and its present status yet.
+    """
+    parts = []
+    with suppress(NotFoundError, ValueError, ConsensusError):
+        for part, evidence in zip(batch.parts, batch.evidence.parts, strict=True):
+            pixel_hash = part.provenance.record.pixel_hash
+            number = [item.batch for item in await client.registrations(pixel_hash)].index(part.id)
+            parts.append(
+                replace(evidence, evidence=Evidence.decode(await client.linked_evidence(pixel_hash, number)))
+            )
+        own = TrustAnchors(network_id=batch.provenance.network_id)
+        linked = await in_thread(verify_batch, BatchEvidence(parts=tuple(parts)), own)
+        if linked.evidence.is_final and list(map(_status, linked.parts)) == list(map(_status, batch.parts)):
+            return linked.evidence
+    return batch.evidence
+
+
+def _status(part: BatchPart) -> tuple[bytes, Result, frozenset[int]]:
+    return part.id, result_of(part.claim.reasons), part.withdrawn
+
+
+async def _part_ids(client: NodeApi, batch: bytes, *, whole: bool) -> tuple[bytes, ...]:
+    try:
+        await client.statement(batch)
+    except NotFoundError:
+        whole = True
+    parts = await _list_parts(client, batch) if whole else (batch,)
+    if not parts:
+        raise _not_on_chain(batch)
+    return parts
+
+
+def _not_on_chain(batch: bytes) -> NotFoundError:
+    return NotFoundError(
+        f"batch {batch.hex()} is not on the node's chain",
+        advice="check the id and the node; a new batch must wait until all its parts are in blocks",
+    )
+
+
+def _check_requested(found: RegisteredBatch, batch: bytes, *, whole: bool) -> None:
+    """Check that the node did not answer with another batch, or with less than was requested."""
+    is_part = any(part.id == batch for part in found.parts)
+    if not is_part and group_id(part.provenance.header.records_root for part in found.parts) != batch:
+        raise ProofError("batch", expected=batch.hex(), got=found.id.hex())
+    if whole and len(found.parts) != found.provenance.header.part_count:
+        raise ProofError("parts", expected=found.provenance.header.part_count, got=len(found.parts))
+
+
+async def _list_part(client: NodeApi, part: bytes) -> _ListedPart:
+    if not (await client.statement(part)).confirmations:
+        raise _not_on_chain(part)
+    try:
+        payload = Statement.decode(await client.statement_bytes(part)).decode_payload()
+    except NotFoundError as error:
+        raise BatchPruned(part) from error
+    if not isinstance(payload, ImageBatch):
+        raise NotFoundError(f"statement {part.hex()} is not a batch of images")
+    withdrawn, erased = await _list_withdrawals(client, part, payload.records)
+    for pixel_hash in islice(payload.records.pixel_hashes(), IMAGES_TRIED):
+        batches = [item.batch for item in await client.registrations(pixel_hash)]
+        if part in batches:
+            return _ListedPart(
+                id=part,
+                records=payload.records,
+                seed=payload.seed,
+                withdrawn=withdrawn,
+                erased=erased,
+                pixel_hash=pixel_hash,
+                registration=batches.index(part),
+            )
+    raise ProofError("evidence", expected=f"a proof of batch {part.hex()}", got="none")
+
+
+async def _evidence_at_tip(
+    client: NodeApi, parts: Sequence[_ListedPart], trusted: bytes | None, keeper: TrustStore | None
+) -> tuple[BatchEvidence, TrustAnchors]:
+    """Download proofs that lead to the node's newest block, and extend the auditor's headers to that block."""
+    for _ in range(TIP_TRIES):
+        evidence = await _evidence(parts, client.evidence)
+        proofs = [part.evidence for part in evidence.parts]
+        genesis = genesis_of(proofs[0])
+        if keeper is None or genesis is None or genesis.network_id != keeper.network_id:
+            return evidence, TrustAnchors(network_id=trusted)
+        own = await in_thread(keeper.own, genesis)
+        if not anchors_cover(own, proofs):
+            own = await keeper.follow(client, parts[0].pixel_hash, genesis)
+        if anchors_cover(own, proofs):
+            break
+    return evidence, own
+
+
+async def _evidence(
+    parts: Sequence[_ListedPart], download: Callable[[bytes, int], Awaitable[bytes]]
+) -> BatchEvidence:
+    found = []
+    for part in parts:
+        try:
+            proof = Evidence.decode(await download(part.pixel_hash, part.registration))
+        except NotFoundError as error:
+            raise BatchPruned(part.id) from error
+        if proof.batch.statement.id != part.id:
+            raise ProofError("batch", expected=part.id.hex(), got=proof.batch.statement.id.hex())
+        found.append(
+            PartEvidence(
+                evidence=proof,
+                records=part.records,
+                seed=part.seed,
+                withdrawn=part.withdrawn,
+                erased=part.erased,
+            )
+        )
+    return BatchEvidence(parts=tuple(found))
+
+
+async def _list_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    """Return the ids of all parts, given that of one or of the group. Return none unless all are on the chain.
+
+    Nodes up to release 0.5.0 have no route for this, nor for withdrawals. Their general listings are read instead.
+    """
+    try:
+        return Fields.of("parts", await client.get(f"/v1/batches/{batch.hex()}/parts")).hashes("parts")
+    except NotFoundError as error:
+        return await _search_parts(client, batch) if _is_unknown_route(error) else ()
+
+
+async def _list_withdrawals(
+    client: NodeApi, part: bytes, records: Records
+) -> tuple[frozenset[int], frozenset[int]]:
+    """Return the positions of a part's withdrawn images, and those of its erased images."""
+    try:
+        answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
+        return frozenset(answer.numbers("withdrawn")), frozenset(answer.numbers("erased"))
+    except NotFoundError as error:
+        if not _is_unknown_route(error):
+            raise
+    withdrawn = [
+        image.index
+        async for image in client.batch_images(part, record_count=len(records))
+        if image.result == "withdrawn"
+    ]
+    files = await client.find(records.file_hashes())
+    erased = (index for index, file in enumerate(files) if file.file_state is FileState.ERASED)
+    return frozenset(withdrawn), frozenset(erased)
+
+
+async def _search_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    members: dict[bytes, list[GroupMember]] = {}
+    group, part = batch, None
+    try:
+        async for step in client.steps(Kind.IMAGE_BATCH.label, pages_max=SEARCHED_PAGES_MAX):
+            if step.content.get("batch") is None:  # pruned
+                continue
+            header = Fields.of("batch", step.content["batch"])
+            if step.id == batch:
+                group, part = header.hash("group"), batch
+            member = GroupMember(
+                id=step.id,
+                author=step.author,
+                public=header.flag("public"),
+                records_root=header.hash("records_root"),
+                part_index=header.number("part_index"),
+                part_count=header.number("part_count"),
+            )
+            members.setdefault(header.hash("group"), []).append(member)
+    except NotFoundError:  # release 0.1.0 has no listings
+        return ()
+    return choose_parts(group, members.get(group, [])[::-1], part)
+
+
+def _is_unknown_route(error: NotFoundError) -> bool:
+    return error.message.startswith("no-such-path")

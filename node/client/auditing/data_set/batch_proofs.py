@@ -1,0 +1,131 @@
+"""Reads and verifies the proof files of batches, and chooses the one for a batch folder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
+from .....consensus.audit.judgement import TrustAnchors
+from .....consensus.base.errors import ConsensusError, DecodeError
+from .....media.files.file_sources import read_path
+from ...base.errors import CheckFailedError, UsageError
+from ...batch.batch_rejection import BatchRejected
+from ..image.bulk_audit import ImageProblem
+from ..image.proof_files import NoProof, Proof
+from ..image.registration_evidence import genesis_of
+from ..trust.header_chain import read_headers
+from .batch_download import portable_evidence
+from .claimed_batch import is_fetched_part, named_in, packed_records, records_in
+from .results import BatchAudit, DataSetAudit
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import RegisteredBatch
+    from .....media.dataset.reader import Contents, DataSet
+    from ...base.low_level_client import NodeApi
+    from ..trust.node_and_network import NodeAndNetwork
+
+_SAVE_IT = "save it with `facechain audit FOLDER --proof FILE`"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProofReader:
+    """Verifies proof files against what the auditor trusts."""
+
+    trust: NodeAndNetwork
+    given: Sequence[Path | bytes] = ()
+    """The files that the user named, or their bytes."""
+    headers: Path | None = None
+
+    def read(self, data_set: DataSet) -> list[RegisteredBatch]:
+        """Return the batches of the given proofs or, if there are none, of those inside a data set.
+
+        Raises:
+            UsageError: there is no proof, or a file is malformed.
+            CheckFailedError: a proof is invalid.
+        """
+        if self.given:
+            return [self.read_one(proof) for proof in self.given]
+        contents = data_set.divide(())[1]
+        if not (names := contents.proof_files()):
+            raise UsageError(f"{data_set.path} needs the proof of its batch, and holds none", advice=_SAVE_IT)
+        return [
+            self._verify(contents.subject_prefix + name, contents.read(name, MAX_BATCH_PROOF_BYTES))
+            for name in names
+        ]
+
+    def read_one(self, proof: Path | bytes) -> RegisteredBatch:
+        """Return the batch of one proof file, with the errors of `read`."""
+        if isinstance(proof, bytes):
+            return self._verify("proof", proof)
+        return self._verify(str(proof), read_path(str(proof), MAX_BATCH_PROOF_BYTES, BatchRejected))
+
+    def _verify(self, name: str, data: bytes) -> RegisteredBatch:
+        try:
+            evidence = BatchEvidence.decode(data)
+        except DecodeError as error:
+            raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
+        keeper, trusted = self.trust.keeper, self.trust.trusted
+        own = (
+            TrustAnchors(network_id=trusted)
+            if keeper is None
+            else keeper.own(genesis_of(evidence.parts[0].evidence))
+        )
+        if self.headers is not None:
+            own = replace(own, headers=read_headers(self.headers, trusted).client)
+        try:
+            batch = verify_batch(evidence, own)
+        except ConsensusError as error:
+            raise CheckFailedError(f"{name} is not valid: {error.message}") from error
+        if keeper is not None:
+            keeper.remember(batch.seen)
+        return batch
+
+
+def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only: bool) -> RegisteredBatch:
+    """Return the batch that a folder claims to be. The only folder is compared with the only proof in any case.
+
+    Raises:
+        UsageError: no proof is that of the folder's whole batch.
+    """
+    named, records = named_in(folder), records_in(folder)
+    fitting = [
+        batch for batch in proofs if named is not None and named.parts[0] in {part.id for part in batch.parts}
+    ]
+    fitting += [batch for batch in proofs if records and packed_records(batch) == records]
+    if not fitting and not (is_only and len(proofs) == 1):
+        raise UsageError(f"no proof file is that of the batch in {folder.path}", advice=_SAVE_IT)
+    batch = (fitting or proofs)[0]
+    count = batch.provenance.header.part_count
+    if len(batch.parts) != count and not is_fetched_part(folder, batch.id):
+        raise UsageError(
+            f"the proof for {folder.path} proves only one of the batch's {count} parts", advice=_SAVE_IT
+        )
+    return batch
+
+
+async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -> Proof:
+    """Fetch the proof file of the batch that was audited. Raise NoProof if that file would pass what the audit failed."""
+    audits, loose = ((found,), None) if isinstance(found, BatchAudit) else (found.batches, found.loose)
+    batches = [
+        *(audit.batch for audit in audits),
+        *(() if loose is None else (share.batch for share in loose.shares)),
+    ]
+    if len(batches) != 1 or (loose is not None and loose.unnamed_parts):
+        raise NoProof("a proof file holds one registered batch; save one for each batch, by its id")
+    problems = {
+        *(name for audit in audits for name in audit.problems),
+        *(() if loose is None else loose.failures),
+    }
+    if unseen := problems & {ImageProblem.NOT_REPRODUCED, ImageProblem.INVALID, ImageProblem.UNPROVEN}:
+        raise NoProof(
+            f"the audit failed, and a proof file cannot show that images are {' or '.join(sorted(unseen))}"
+        )
+    if not all(audit.is_list_true for audit in audits):
+        raise NoProof(
+            "the node's list of withdrawn and erased images is wrong or was changed meanwhile; try again"
+        )
+    evidence = await portable_evidence(client, batches[0])
+    return Proof(content=evidence.encode(), awaits_checkpoint=not evidence.is_final)

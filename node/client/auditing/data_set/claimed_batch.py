@@ -1,0 +1,99 @@
+"""Finds the registered batch that a batch folder claims to be.
+
+Nothing in the folder is believed. It only suggests a batch, whose records then come from the chain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
+from .....consensus.base.hashing import HASH_BYTES
+from .....consensus.image_records import RECORD_BYTES
+from .....media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
+from .....media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
+from .....media.errors import FileRejected
+from ...base.asyncio_bridge import in_thread
+from ...base.errors import NotFoundError, UsageError
+from ..image.registration_evidence import CLAIMS_MAX
+from .batch_download import read_registered_batch
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import RegisteredBatch
+    from .....media.dataset.reader import Contents
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+
+
+async def find_folder_batch(
+    client: NodeApi, folder: Contents, *, trusted: bytes | None, keeper: TrustStore | None
+) -> RegisteredBatch:
+    """Return the batch that a folder's registration file names or, without one, that has the folder's records.
+
+    If no batch has exactly those records, the oldest with its last or first image is taken, so that the differences
+    get reported.
+
+    Raises:
+        NotFoundError: the node knows no such batch.
+    """
+
+    async def read(batch: bytes | Sequence[bytes], *, whole: bool = True) -> RegisteredBatch:
+        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=whole)
+
+    named = await in_thread(named_in, folder)
+    if named is not None:
+        with suppress(NotFoundError):  # it may have been registered again, or on another network too
+            whole = not await in_thread(is_fetched_part, folder, named.parts[0])
+            return await read(named.parts if len(named.parts) > 1 else named.parts[0], whole=whole)
+    records = await in_thread(records_in, folder)
+    nearest = None
+    for record in (records[-RECORD_BYTES:], records[:RECORD_BYTES]) if len(records) >= RECORD_BYTES else ():
+        registrations = await client.registrations(record[:HASH_BYTES])
+        for part_id in filter(None, (item.batch for item in registrations[:CLAIMS_MAX])):
+            with suppress(NotFoundError):
+                batch = await read(part_id)
+                if packed_records(batch) == records:
+                    return batch
+                nearest = nearest or batch
+    if nearest is None:
+        where = "" if named is None else f"; the folder names network {named.network_id.hex()}"
+        raise NotFoundError(f"the batch in {folder.path} is not on this node's chain{where}")
+    return nearest
+
+
+def is_fetched_part(folder: Contents, part: bytes) -> bool:
+    """Return whether a folder was fetched by the id of `part`, and so does not claim to hold the other parts."""
+    named, is_produced = named_in(folder), folder.location is not None and folder.location.is_produced
+    return named is not None and named.batch == part and not is_produced
+
+
+def is_misnamed(folder: Contents, batch: RegisteredBatch) -> bool:
+    """Return whether a folder's registration file names another batch, network or author."""
+    named = named_in(folder)
+    return named is not None and not (
+        (named.batch, named.network_id) == (batch.id, batch.provenance.network_id)
+        and named.author in batch.authors
+    )
+
+
+def named_in(folder: Contents) -> FolderRegistration | None:
+    """Return what a folder's registration file says, if it has one. Raise UsageError if that is damaged."""
+    text = folder.read_text(REGISTRATION_FILE, FILE_BYTES_MAX)
+    try:
+        return None if text is None else parse_registration(text, folder.subject_prefix + REGISTRATION_FILE)
+    except FileRejected as error:
+        raise UsageError(error.message, advice=error.hint) from error
+
+
+def records_in(folder: Contents) -> bytes:
+    """Return the records that a produced folder lists, or none."""
+    with suppress(FileRejected):
+        return folder.read(RECORDS_FILE, MAX_BATCH_PROOF_BYTES) if RECORDS_FILE in folder.names else b""
+    return b""
+
+
+def packed_records(batch: RegisteredBatch) -> bytes:
+    """Return a batch's records as a produced folder lists them."""
+    return b"".join(part.records.packed for part in batch.parts)

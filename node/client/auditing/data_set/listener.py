@@ -1,0 +1,49 @@
+"""Defines how the caller of an audit follows it while it runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .....media.dataset.reader import Contents
+    from ..image.bulk_audit import Audited
+    from .results import BatchAudit
+
+
+class AuditListener:
+    """Gets the results of an audit as they arise. This class passes them to the callbacks of the Python client."""
+
+    sums_up_plain_folders = True
+    """Whether the batches of a folder that has only image files are looked up, which takes further requests."""
+
+    def __init__(
+        self,
+        on_image: Callable[[Audited], object] | None = None,
+        on_progress: Callable[[str, int, int], object] | None = None,
+    ) -> None:
+        self._on_image = on_image
+        self.on_progress = on_progress
+
+    def start(self, contents: Contents, *, is_plain: bool) -> None:
+        """Note that the following images are those of `contents`, which may be a plain folder of image files."""
+
+    def has_result(self, name: str) -> bool:
+        """Return whether an image of a plain folder need not be audited. Another thread calls this."""
+        return False
+
+    def image(self, item: Audited, *, is_loose_file: bool = False) -> None:
+        """Take the result for one image. A loose file is in no batch folder, shard or table."""
+        if self._on_image is not None:
+            self._on_image(item)
+
+    def progress(self, done: int, total: int) -> None:
+        """Take the number of finished images."""
+        if self.on_progress is not None:
+            self.on_progress("audit", min(done, total), total)
+
+    def batch(self, found: BatchAudit) -> None:
+        """Take the result for a batch folder, after those of its images."""
+
+    def note(self, text: str) -> None:
+        """Take a message for the user."""

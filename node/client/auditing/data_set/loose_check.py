@@ -1,0 +1,327 @@
+"""Audits the images of a data set that no registration file assigns to a batch, with their labels.
+
+Each image is judged by its pixels, as a single one is. Its labels must fit one of its valid registrations. The batches
+of those registrations are then named, each with how many of its images are there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from .....consensus.audit.combine_registrations import Result, deciding_registration
+from .....consensus.audit.judgement import judgement_of
+from .....consensus.audit.model_terms import registered_terms
+from .....consensus.base.errors import DecodeError
+from .....media.dataset import layout
+from .....media.dataset.card_check import Listing, check_card
+from .....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
+from ...base.asyncio_bridge import in_thread
+from ...base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
+from ..image.audit import Audit
+from ..image.bulk_audit import Audited, ImageProblem
+from ..image.bulk_inputs import AuditInput
+from ..image.published_seed import published_seed
+from ..image.regenerator import Regenerator, map_ahead
+from .batch_check import undecoded, with_problem
+from .batch_download import BatchPruned, read_registered_batch
+from .file_matching import OTHER_FORMAT
+from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
+from .label_comparison import Fit, LabelComparison, PartLabels
+from .member_audit import member_audit
+from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from .....consensus.audit.extract_provenance import Provenance
+    from .....media.dataset.reader import Contents, Entry
+    from ..image.image_reading import AuditedImage
+    from .auditor import Auditor
+
+BATCHES_NAMED: Final = 100
+"""Most batches that are downloaded to say whether they are complete. A marking service has one for every few images."""
+IN_NO_PROOF: Final = "these pixels are in none of the batches whose proofs were given"
+
+
+class LooseCheck:
+    """One audit of the images that are in no batch folder."""
+
+    def __init__(
+        self, auditor: Auditor, contents: Contents, *, proofs: Sequence[RegisteredBatch], is_strict: bool
+    ) -> None:
+        """Prepare the audit of scanned contents.
+
+        Args:
+            auditor: has the node, the trust anchors and the options.
+            contents: the files.
+            proofs: the batches that images may belong to, if there is no node.
+            is_strict: whether hidden images, those in other formats and tar archives that cannot be opened are
+                audited. They are only named otherwise.
+        """
+        self._auditor = auditor
+        self._trust = auditor.trust
+        self._contents = contents
+        self._proofs = proofs
+        self._is_strict = is_strict
+        self._is_plain = not is_strict and contents.is_plain()
+        self._labels = LabelComparison(contents)
+        self._parts = {
+            part.id: PartLabels(part.provenance, part.seed) for batch in proofs for part in batch.parts
+        }
+        self._opening = asyncio.Lock()
+        self._counts: Counter[str] = Counter()
+        self._codes: set[int] = set()
+        self._tally = RegenerationTally()
+        self._failures: defaultdict[str, list[str]] = defaultdict(list)
+        self._present: defaultdict[bytes, set[int]] = defaultdict(set)
+        """The positions of the images that are there, by the id of every part that has them."""
+        self._chosen: dict[bytes, Provenance] = {}
+        """The parts whose labels the images have."""
+
+    async def run(self, in_batches: Listing) -> LooseAudit:
+        """Audit every image, and then the card, which can also lead to the files `in_batches`."""
+        auditor, contents = self._auditor, self._contents
+        auditor.listener.start(contents, is_plain=self._is_plain)
+        with Regenerator(self._trust.client, auditor.policy) as regenerator:
+            for part in (part for batch in self._proofs for part in batch.parts):
+                await regenerator.open_part(part.provenance, part.seed)
+            async with aclosing(map_ahead(partial(self._check, regenerator), self._audits())) as results:
+                async for entry, item in results:
+                    self._count(entry, item)
+        has_summary = auditor.listener.sums_up_plain_folders or not self._is_plain
+        shares, unnamed = await self._shares() if has_summary else ((), 0)
+        terms = [registered_terms(story) for story in self._chosen.values()]
+        card = await in_thread(check_card, contents, terms, in_batches)
+        unchecked = card.loaded_anyway
+        if card.problems and not (self._is_strict or contents.columnar):
+            # A plain folder of images may have any card. It is named, and fails nothing.
+            unchecked += tuple(name for name in layout.GUIDE_FILES if name in contents.names)
+            card = replace(card, problems=())
+        untied = (row.table.name for _, row in contents.tables.untied)
+        labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
+        if labels.problems or card.problems:
+            self._codes.add(ExitCode.FAILED)
+        return LooseAudit(
+            path=contents.path,
+            network_trusted=self._trust.trusted is not None,
+            images=self._counts["images"] + self._counts["skipped"],
+            tried=self._tally.tried,
+            reproduced=self._tally.reproduced,
+            proven=self._tally.proven,
+            not_tried=tuple(self._tally.not_tried),
+            failures={result: tuple(names) for result, names in self._failures.items()},
+            labels=labels,
+            card=card,
+            not_checked=contents.unchecked_files(unchecked),
+            further_data=self._tally.further_data,
+            shares=shares,
+            unnamed_parts=unnamed,
+            exit_code=ExitCode(most_severe_code(self._codes)),
+            is_plain=self._is_plain,
+        )
+
+    def _entries(self) -> Iterator[Entry]:
+        """Yield the images that are audited, and name the others."""
+        contents, has_shards = self._contents, self._contents.has_shards()
+        for entry in contents.entries():
+            if self._is_strict or entry.is_row or contents.is_in_shard(entry.name):
+                yield entry
+            elif entry.is_hidden:
+                contents.not_checked[entry.name] = "it is a hidden image"
+            elif entry.is_other_format:
+                contents.not_checked[entry.name] = "it is an image"
+            elif entry.name in contents.unopened and not has_shards:
+                contents.not_checked[entry.name] = contents.unopened[entry.name]
+            elif self._is_plain and self._auditor.listener.has_result(contents.subject_prefix + entry.name):
+                self._counts["skipped"] += 1
+            else:
+                yield entry
+
+    async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited], None]:
+        prefix = self._contents.subject_prefix
+        items = decode_entries(self._entries(), prefix)
+        if self._trust.client is None:
+            index = await in_thread(_ProofIndex, self._proofs, self._trust.trusted is not None)
+            results = ((item.entry, index.audit(prefix + item.entry.name, item)) for item in items)
+            async with aclosing(from_thread(results)) as taken:
+                async for result in taken:
+                    yield result
+            return
+
+        def as_input(item: DecodedEntry) -> AuditInput:
+            return AuditInput(name=prefix + item.entry.name, read=partial(_image_of, item))
+
+        async with aclosing(with_audits(self._trust, items, as_input)) as pairs:
+            async for item, found in pairs:
+                entry = item.entry
+                yield entry, replace(found, problem=ImageProblem.FOREIGN) if entry.is_other_format else found
+
+    async def _check(self, regenerator: Regenerator, pair: tuple[Entry, Audited]) -> tuple[Entry, Audited]:
+        entry, item = pair
+        if item.audit is None or item.problem is not None:
+            return pair
+        audit = await regenerator.check_audit(item.audit)
+        deciding = None if audit.judgement is None else audit.judgement.deciding
+        if audit.result is not Result.VERIFIED or audit.judgement is None or deciding is None:
+            return entry, replace(item, audit=audit)
+        valid = sorted(audit.judgement.claims, key=lambda claim: claim is not deciding)
+        stories = [
+            claim.story for claim in valid if claim.story is not None and claim.result is Result.VERIFIED
+        ]
+        for story in stories:
+            self._present[story.batch].add(story.record_index)
+        story, fit = await self._best_fit(regenerator, entry, stories)
+        self._chosen.setdefault(story.batch, story)
+        self._labels.note(entry.name, entry.rows, fit)
+        if not fit.differences:
+            return entry, replace(item, audit=audit)
+        audit = with_problem(audit, Result.ALTERED, f"its labels were changed: {fit.differences}")
+        return entry, replace(item, audit=audit, problem=ImageProblem.RELABELLED)
+
+    async def _best_fit(
+        self, regenerator: Regenerator, entry: Entry, stories: Sequence[Provenance]
+    ) -> tuple[Provenance, Fit]:
+        """Choose the registration with which an image's labels are compared. The first of `stories` is the deciding one.
+
+        Anybody can register the same pixels again. So another registration can only take the place of the first if it
+        covers at least the same labels, and if its seed, from which those follow, does not give another image.
+        Labels that another key has published on the node can explain a difference, but never cause one.
+        """
+        best, best_fit = stories[0], await self._compare(entry, stories[0], from_node=True)
+        for story in stories[1:] if entry.rows else ():
+            is_authors = story.author == stories[0].author
+            fit = await self._compare(entry, story, from_node=is_authors or bool(best_fit.differences))
+            covers_more = fit.checked > best_fit.checked and (is_authors or names_portraits(story))
+            if covers_more or (
+                fit.checked >= best_fit.checked and best_fit.differences and not fit.differences
+            ):
+                part = await regenerator.open_part(story)
+                found = await regenerator.check_record(
+                    part, story.record, None, has_pixels=True, is_drawn=True
+                )
+                if found.regenerated is not False:
+                    best, best_fit = story, fit
+        return best, best_fit
+
+    async def _compare(self, entry: Entry, story: Provenance, *, from_node: bool) -> Fit:
+        if story.batch not in self._parts and entry.rows:
+            async with self._opening:
+                if story.batch not in self._parts:
+                    self._parts[story.batch] = PartLabels(story, await self._seed(story))
+        if not entry.rows:
+            return Fit(differences="", checked=frozenset(), obstacles=())
+        part, stem = self._parts[story.batch], f"{story.record.generator_index:08d}"
+        if from_node:
+            await self._labels.find_published(self._trust.client, story.batch, part.published)
+        return self._labels.compare(entry.rows, part, story.record, stem, from_node=from_node)
+
+    async def _seed(self, story: Provenance) -> bytes | None:
+        """Return a part's public seed. Without it, the labels that follow from it are named as not checked."""
+        if self._trust.client is not None and story.header.public and story.header.micro_batch:
+            with suppress(ClientError, DecodeError, CannotRegenerate):
+                return checked_seed(story, await published_seed(self._trust.client, story.batch))
+        return None
+
+    def _count(self, entry: Entry, item: Audited) -> None:
+        found = None if item.audit is None else item.audit.reproduction
+        self._codes.add(item.exit_code)
+        self._counts["images"] += 1
+        if item.exit_code is not ExitCode.OK:
+            self._failures[_failure_of(item)].append(entry.name)
+        if found is not None:
+            self._tally.add(entry.name, found, needs_reason=item.exit_code is ExitCode.OK)
+        listener = self._auditor.listener
+        listener.image(item, is_loose_file=not (entry.is_row or self._contents.is_in_shard(entry.name)))
+        listener.progress(self._counts["images"] + self._counts["skipped"], len(self._contents))
+
+    async def _shares(self) -> tuple[tuple[BatchShare, ...], int]:
+        """Return how much of each chosen batch is there, and the number of parts whose batches are not named."""
+        shares, named = list[BatchShare](), set[bytes]()
+        for part in sorted(self._chosen, key=lambda part: -len(self._present[part])):
+            if part not in named and len(shares) < BATCHES_NAMED and (batch := await self._batch_of(part)):
+                named.update(item.id for item in batch.parts)
+                shares.append(self._share_of(batch))
+        return tuple(shares), len(self._chosen.keys() - named)
+
+    async def _batch_of(self, part: bytes) -> RegisteredBatch | None:
+        """Return the whole batch of a part, or the part alone if the others are not on the chain."""
+        if self._trust.client is None:
+            return next(batch for batch in self._proofs if any(item.id == part for item in batch.parts))
+        for whole in (True, False):
+            with suppress(NotFoundError, BatchPruned):
+                return await read_registered_batch(
+                    self._trust.client,
+                    part,
+                    trusted=self._trust.trusted,
+                    keeper=self._trust.keeper,
+                    whole=whole,
+                )
+        return None
+
+    def _share_of(self, batch: RegisteredBatch) -> BatchShare:
+        present = {part: self._present.get(part.id, set()) for part in batch.parts}
+        excused = sum(len((part.withdrawn | part.erased) - found) for part, found in present.items())
+        return BatchShare(batch=batch, present=sum(map(len, present.values())), excused=excused)
+
+
+class _ProofIndex:
+    """Finds an image in the batches of proof files."""
+
+    def __init__(self, batches: Sequence[RegisteredBatch], is_trusted: bool) -> None:  # noqa: FBT001 - for in_thread
+        self._is_trusted = is_trusted
+        self._by_pixels: dict[bytes, list[BatchMember]] = {}
+        self._by_file: dict[bytes, BatchMember] = {}
+        for batch in sorted(batches, key=lambda batch: batch.provenance.height):
+            for member in batch.images():
+                self._by_pixels.setdefault(member.record.pixel_hash, []).append(member)
+                self._by_file.setdefault(member.record.file_hash, member)
+
+    def audit(self, name: str, item: DecodedEntry) -> Audited:
+        if item.image is None:
+            problem = ImageProblem.FOREIGN if item.error is None else ImageProblem.UNREADABLE
+            return undecoded(name, problem, OTHER_FORMAT, item.error)
+        image = item.image.without_pixels()
+        members = self._by_pixels.get(image.digest, [])
+        if not members and image.is_lossy and image.file_hash in self._by_file:
+            members = [self._by_file[image.file_hash]]
+        if not members:
+            audit = Audit(
+                result=Result.FAILED,
+                digest=image.digest,
+                image=image,
+                network_trusted=self._is_trusted,
+                claims=(),
+            )
+            return Audited(
+                name=name, audit=with_problem(audit, Result.FAILED, IN_NO_PROOF), problem=ImageProblem.FOREIGN
+            )
+        audits = [member_audit(member, None, image, is_trusted=self._is_trusted) for member in members]
+        if len(audits) == 1:
+            return Audited(name=name, audit=audits[0])
+        claims = tuple(claim for audit in audits for claim in audit.claims)
+        judged = tuple(claim.judged for claim in claims if claim.judged is not None)
+        judgement = judgement_of(judged, deciding_registration(judged))
+        return Audited(
+            name=name, audit=replace(audits[0], result=judgement.result, claims=claims, judgement=judgement)
+        )
+
+
+def _image_of(item: DecodedEntry) -> AuditedImage:
+    if item.image is None:
+        raise item.error or CheckFailedError(OTHER_FORMAT)
+    return item.image
+
+
+def _failure_of(item: Audited) -> str:
+    if item.problem is not None:
+        return item.problem.value
+    if item.audit is None:
+        return (ImageProblem.UNREADABLE if item.exit_code is ExitCode.USAGE else ImageProblem.INVALID).value
+    if item.audit.regenerated is False:
+        return ImageProblem.NOT_REPRODUCED.value
+    return ImageProblem.UNPROVEN.value if item.is_unproven else item.audit.result.value

@@ -1,0 +1,144 @@
+"""Builds the `Audit` of one image of a verified batch, and checks a node's word that the image is gone.
+
+`consensus.audit.batch_image_status` has the rule by which an image of a batch is withdrawn.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from .....consensus.audit.batch_image_status import status_in_batch
+from .....consensus.audit.combine_registrations import Result, result_of
+from .....consensus.audit.evidence_verification import Subject
+from .....consensus.audit.extract_provenance import erased_by
+from .....consensus.audit.judgement import judgement_of
+from .....consensus.audit.revocation import Cause, Reason, Severity
+from .....consensus.audit.sibling_proofs import restate_checks
+from ...base.errors import NotFoundError
+from ..image.audit import CLAIMS_MAX, Audit, AuditedRegistration, Unproven, audit_hash
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import BatchMember
+    from .....consensus.audit.judgement import JudgedClaim
+    from .....consensus.image_records import Record
+    from ...base.low_level_client import NodeApi
+    from ..image.image_reading import AuditedImage
+    from ..trust.trust_store import TrustStore
+
+
+def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:
+    """Return the registration of exactly this record among those that the audit of its pixel hash found."""
+    place = (member.part.id, member.index)
+    claims = () if asked is None else asked.claims
+    return next(
+        (
+            item.judged
+            for item in claims
+            if item.story and (item.story.batch, item.story.record_index) == place
+        ),
+        None,
+    )
+
+
+async def is_proven_gone(
+    client: NodeApi, member: BatchMember, asked: Audit | None, keeper: TrustStore | None
+) -> bool:
+    """Return whether signed statements show that an image was withdrawn, or its file erased.
+
+    `asked` is the audit of its pixel hash. That has only the oldest registrations, and none of the same file under
+    another pixel hash, so the node may be asked for more.
+    """
+    if _shows_withdrawn(member, asked) or _shows_erased(member, asked):
+        return True
+    record, place = member.record, (member.part.id, member.index)
+    audit = partial(audit_hash, client, trusted=member.part.provenance.network_id, keeper=keeper)
+    with suppress(NotFoundError, Unproven):
+        if member.is_erased and _shows_erased(member, await audit(record.file_hash)):
+            return True
+        if member.is_withdrawn or member.is_erased:
+            places = [(item.batch, item.record) for item in await client.registrations(record.pixel_hash)]
+            if place in places[CLAIMS_MAX:]:
+                proof = await client.evidence(record.pixel_hash, places.index(place))
+                alone = await audit(record.pixel_hash, ready=(proof,))
+                return _shows_withdrawn(member, alone) or _shows_erased(member, alone)
+    return False
+
+
+def _shows_withdrawn(member: BatchMember, asked: Audit | None) -> bool:
+    own, deciding = own_claim(member, asked), _deciding_claim(asked)
+    own_reasons = own.reasons if own is not None and _counts(own, member) else member.part.claim.reasons
+    other_reasons = deciding.reasons if deciding is not None and _counts(deciding, member) else ()
+    return status_in_batch(own_reasons, other_reasons) is Result.WITHDRAWN
+
+
+def _shows_erased(member: BatchMember, asked: Audit | None) -> bool:
+    claims = () if asked is None or asked.judgement is None else asked.judgement.claims
+    stories = [claim.story for claim in claims if claim.story is not None and _counts(claim, member)]
+    listed = replace(member.part.provenance, record=member.record, record_index=member.index)
+    own = next(
+        (item for item in stories if (item.batch, item.record_index) == (listed.batch, member.index)), listed
+    )
+    return bool(own.erasure_requests) or erased_by(own, stories) is not None
+
+
+def _counts(claim: JudgedClaim, member: BatchMember) -> bool:
+    """Return whether a proof is valid, and as well anchored as that of the batch. A node could invent any other."""
+    return claim.story is not None and (claim.voucher is not None or member.part.claim.voucher is None)
+
+
+def _deciding_claim(asked: Audit | None) -> JudgedClaim | None:
+    return None if asked is None or asked.judgement is None else asked.judgement.deciding
+
+
+def member_audit(
+    member: BatchMember, asked: Audit | None, image: AuditedImage | None, *, is_trusted: bool
+) -> Audit:
+    """Return the audit of a batch's image. `image` is its file, which must have one of the record's hashes.
+
+    `asked` is the audit of its pixel hash, if a node was asked. Only that can prove that the image was not withdrawn.
+    """
+    proven = own_claim(member, asked)
+    own = proven or _listed_claim(member)
+    if own.story is not None:
+        subject = Subject(pixel_hash=member.record.pixel_hash) if image is None else image.subject
+        own = replace(own, verdict=restate_checks(own.verdict, own.story, subject))
+    claims = [
+        replace(item, verdict=own.verdict, judged=own) if item.judged is proven else item
+        for item in (() if asked is None else asked.claims)
+    ]
+    if proven is None:
+        claims.append(AuditedRegistration(proof=b"", verdict=own.verdict, story=own.story, judged=own))
+    primary, deciding = own, _deciding_claim(asked)
+    if deciding is not None and status_in_batch(own.reasons, deciding.reasons) is not result_of(own.reasons):
+        primary = deciding
+    judgement = judgement_of(tuple(item.judged for item in claims if item.judged), primary)
+    return Audit(
+        result=judgement.result,
+        digest=member.record.pixel_hash,
+        image=image,
+        network_trusted=is_trusted,
+        claims=tuple(claims),
+        judgement=judgement,
+    )
+
+
+def is_file_of(image: AuditedImage, record: Record) -> bool:
+    """Return whether a file has a record's pixels, or is its file in a format that decoders may read differently."""
+    return image.pixel_hash == record.pixel_hash or (image.is_lossy and image.file_hash == record.file_hash)
+
+
+def _listed_claim(member: BatchMember) -> JudgedClaim:
+    """Derive an image's registration from that of its part, and from the node's list of withdrawn images."""
+    claim, reasons = member.part.claim, member.part.claim.reasons
+    if member.index in member.part.withdrawn:
+        text = "the image was withdrawn, according to the node"
+        reasons = (Reason(cause=Cause.IMAGE_WITHDRAWN, severity=Severity.BAD, text=text), *reasons)
+    return replace(
+        claim,
+        result=Result.UNVOUCHED if claim.voucher is None else result_of(reasons),
+        reasons=reasons,
+        story=replace(member.part.provenance, record=member.record, record_index=member.index),
+    )

@@ -1,0 +1,260 @@
+"""The results of auditing a batch as a whole, and a data set, which may have several batches and loose images."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final
+
+from .....consensus.audit.combine_registrations import Result
+from ...base.errors import ExitCode
+from ..image.bulk_audit import ImageProblem
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from .....consensus.audit.batch_evidence import RegisteredBatch
+    from .....media.dataset.card_check import CardCheck
+    from ..image.regeneration_result import Reproduction
+    from ..trust.fetched_batches import BatchSource
+    from .label_comparison import LabelCheck
+
+
+_SEVERITY: Final = {
+    ExitCode.OK: 0,
+    ExitCode.NOT_FOUND: 1,
+    ExitCode.USAGE: 2,
+    ExitCode.WITHDRAWN: 4,
+    ExitCode.FAILED: 5,
+}
+_INCONCLUSIVE_SEVERITY: Final = 3
+"""The rank of the exit code "inconclusive", and of any code without a rank."""
+
+
+def most_severe_code(codes: Iterable[int]) -> int:
+    """Return the exit code of a command that made audits with these exit codes."""
+    return max(
+        codes,
+        key=lambda code: _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY),
+        default=int(ExitCode.OK),
+    )
+
+
+@dataclass(slots=True, kw_only=True)
+class RegenerationTally:
+    """Counts what came of generating the images of one audit again."""
+
+    tried: int = 0
+    reproduced: int = 0
+    proven: int = 0
+    not_tried: dict[str, None] = field(default_factory=dict)
+    further_data: dict[str, str] = field(default_factory=dict)
+
+    def add(self, name: str, found: Reproduction, *, needs_reason: bool = True) -> None:
+        """Count the image `name`. One that has failed anyway needs no reason why it was not generated."""
+        self.tried += found.regenerated is not None
+        self.reproduced += bool(found.regenerated)
+        self.proven += found.is_proven
+        if found.error is not None or (found.regenerated is None and needs_reason):
+            self.not_tried[found.text] = None
+        if found.further_data is not None:
+            self.further_data[name] = found.further_data
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchAudit:
+    """The result of auditing a batch folder, or the records of a batch, by that batch's own registration."""
+
+    batch: RegisteredBatch
+    """The verified registration. Its `provenance` has the author, the model and the stages."""
+    folder: Path | None
+    """None if an id was audited. The answer is then about pixel hashes, and no file was compared."""
+    network_trusted: bool
+    present: int
+    """How many of the batch's images are in their places in the folder. For an id, all count."""
+    excused: int
+    """How many are absent because they were withdrawn or erased."""
+    tried: int
+    """How many were generated again."""
+    reproduced: int
+    """How many of those matched."""
+    proven: int
+    """How many of those are thereby proven to be no photograph; see `Reproduction.is_proven`."""
+    not_tried: tuple[str, ...]
+    """The reasons why images were not generated again."""
+    problems: Mapping[ImageProblem, tuple[str, ...]]
+    """For each problem that was found, the images' paths in the folder, or their pixel hashes."""
+    labels: LabelCheck | None
+    """The columns of the folder's table that were `checked` and `not_checked`, its `problems`, and whether it `is_missing`."""
+    hidden: tuple[str, ...]
+    """The folder's hidden and system files and folders in which no image was found."""
+    charts: tuple[str, ...]
+    """The images of a produced folder that were not checked, because they have the names of its charts."""
+    is_misnamed: bool
+    """Whether the folder's registration file names another batch, network or author than the audited ones."""
+    withdrawals_proven: bool
+    """False if it rests on the node's word which single images were withdrawn."""
+    moved: int = 0
+    """How many of the batch's images are in the folder, but not in their places."""
+    not_checked: tuple[str, ...] = ()
+    """The `charts`, and the files that are neither images nor known to be harmless. No result covers them."""
+    further_data: Mapping[str, str] = field(default_factory=dict)
+    """What files hold besides their image, by their paths. Such a file is not proven."""
+    card: CardCheck | None = None
+    """The `problems` of the folder's card, and its `changed_terms`."""
+    is_subset: bool = False
+    """Whether images were allowed to be missing or moved."""
+    is_list_true: bool = True
+    """False if the proofs of single images contradict the node's list of withdrawn and erased images."""
+    source: BatchSource | None = None
+    """The `node` and `network` that a link, an id or an earlier fetch led to. None means the client's own."""
+
+    @property
+    def network_from_link(self) -> bool:
+        """Whether the network, and so the author's name, is known only from a link."""
+        return self.source is not None and self.source.is_from_link
+
+    @property
+    def registered(self) -> int:
+        """How many images the batch has."""
+        return len(self.batch)
+
+    @property
+    def result(self) -> Result:
+        """The most serious result of the batch, its labels and its images."""
+        found = {self.batch.result, *(problem.result for problem in self.problems)}
+        if self._is_described_falsely:
+            found.add(Result.ALTERED)
+        if self.labels is not None and self.labels.is_missing and not self.is_subset:
+            found.add(Result.NOT_FOUND)
+        return next((item.result for item in ImageProblem if item.result in found), self.batch.result)
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of `facechain audit`."""
+        return self.result.exit_code
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether the audit passed, and every image that is there is proven to be no photograph."""
+        return self.result is Result.VERIFIED and self.are_contents_proven
+
+    @property
+    def are_contents_proven(self) -> bool:
+        """Whether every image that is there is proven and has its registered labels, wherever it is."""
+        faults = self.problems.keys() - {ImageProblem.MISSING, ImageProblem.MISPLACED}
+        if (
+            faults
+            or self.further_data
+            or self._is_described_falsely
+            or self.batch.result is not Result.VERIFIED
+        ):
+            return False
+        return 0 < self.proven == self.present + self.moved
+
+    @property
+    def missing(self) -> int:
+        """How many of the batch's images are nowhere in the folder, although they are not `excused`."""
+        invalid = len(self.problems.get(ImageProblem.INVALID, ()))
+        return max(0, self.registered - self.present - self.moved - self.excused - invalid)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every image is there, except for those that signed statements show to be withdrawn or erased."""
+        return not self.missing and (self.withdrawals_proven or not self.excused)
+
+    @property
+    def _is_described_falsely(self) -> bool:
+        return bool(
+            (self.labels is not None and self.labels.problems)
+            or (self.card is not None and self.card.problems)
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchShare:
+    """How much of a batch is among a data set's loose images."""
+
+    batch: RegisteredBatch
+    """The verified registration. Its `provenance` has the author, the model and the stages."""
+    present: int
+    excused: int
+    """How many absent images are withdrawn or erased, by the unsigned list of a node or a proof file."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every image of every part is there."""
+        return (
+            self.present == len(self.batch)
+            and len(self.batch.parts) == self.batch.provenance.header.part_count
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LooseAudit:
+    """The result for the files of a data set that are in no batch folder. Names are relative to `path`."""
+
+    path: Path
+    network_trusted: bool
+    images: int
+    tried: int
+    """How many images were generated again."""
+    reproduced: int
+    proven: int
+    not_tried: tuple[str, ...]
+    """The reasons why images were not generated again."""
+    failures: Mapping[str, tuple[str, ...]]
+    """The images that did not pass, by their result or their `ImageProblem`."""
+    labels: LabelCheck
+    card: CardCheck
+    not_checked: tuple[str, ...]
+    """The files that are neither audited images nor known to be harmless."""
+    further_data: Mapping[str, str]
+    """What files hold besides their image, by their names."""
+    shares: tuple[BatchShare, ...]
+    """The batches that the images belong to."""
+    unnamed_parts: int
+    """How many further batches or parts there are, which were too many or could not be read."""
+    exit_code: ExitCode
+    is_plain: bool = False
+    """Whether there are only image files, without tables of labels and without shards."""
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether there are images, and each is proven to be no photograph and has its registered labels."""
+        return self.exit_code is ExitCode.OK and 0 < self.proven == self.images
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataSetAudit:
+    """The result of auditing a folder, an archive, or a Parquet or Arrow file."""
+
+    path: Path
+    batches: tuple[BatchAudit, ...]
+    """The results for the batch folders in it."""
+    loose: LooseAudit | None
+    """The result for all other files. None if the data set is one batch folder."""
+    unknown: Mapping[Path, ExitCode]
+    """The batch folders whose batches the node could not show. Their images are among the loose ones."""
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of `facechain audit`."""
+        codes = [*(found.exit_code for found in self.batches), *self.unknown.values()]
+        return ExitCode(most_severe_code([*codes, *(() if self.loose is None else (self.loose.exit_code,))]))
+
+    @property
+    def is_proven(self) -> bool:
+        """Whether the audit passed, and every image is proven to be no photograph. It says nothing of `not_checked`."""
+        results = [found.is_proven for found in self.batches]
+        results += [self.loose.is_proven] if self.loose is not None and self.loose.images else []
+        return self.exit_code is ExitCode.OK and bool(results) and all(results)
+
+    @property
+    def not_checked(self) -> tuple[Path, ...]:
+        """The files that are neither audited images nor known to be harmless."""
+        inside = (found.folder / name for found in self.batches if found.folder for name in found.not_checked)
+        return (
+            *inside,
+            *(() if self.loose is None else (self.path / name for name in self.loose.not_checked)),
+        )

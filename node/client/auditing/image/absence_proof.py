@@ -1,0 +1,66 @@
+"""Fetches and verifies proofs that an image is not registered."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ...base.errors import CheckFailedError, UsageError
+
+if TYPE_CHECKING:
+    from .....consensus.audit.light_client import LightClient
+    from .....consensus.audit.verify_absence import JudgedAbsence
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+
+
+async def fetch_absence(
+    client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, keeper: TrustStore | None
+) -> tuple[bytes, JudgedAbsence]:
+    """Fetch and verify a proof that a pixel hash is not registered. Return the proof's bytes and the verdict on it.
+
+    Raises:
+        RefusedError: the image is registered, or the network's protocol version does not support such proofs.
+        CheckFailedError: the node's proof is invalid.
+    """
+    from .....consensus.audit.judgement import Result
+    from .....consensus.base.errors import DecodeError
+
+    data = await client.absence(pixel_hash)
+    try:
+        found = judge_absence_file(data, pixel_hash, trusted=trusted, keeper=keeper)
+    except DecodeError as error:
+        raise CheckFailedError(f"the node's proof of absence: {error.message}") from error
+    if found.result is Result.FAILED:
+        raise CheckFailedError(f"the node's proof of absence: {found.headline}", advice="ask another node")
+    return data, found
+
+
+def judge_absence_file(
+    data: bytes,
+    pixel_hash: bytes | None,
+    *,
+    trusted: bytes | None,
+    headers: LightClient | None = None,
+    keeper: TrustStore | None = None,
+) -> JudgedAbsence:
+    """Verify a proof that no image with this pixel hash is registered, and return the verdict.
+
+    `data` is the proof file. It is checked against the block headers in `headers`. If that is None, the
+    headers come from `keeper`, which stores those that earlier audits verified. Raise DecodeError if the file
+    is malformed.
+    """
+    from dataclasses import replace
+
+    from .....consensus.audit.absence_file import AbsenceFile
+    from .....consensus.audit.judgement import TrustAnchors
+    from .....consensus.audit.verify_absence import judge_absence
+    from .....consensus.params import Genesis
+
+    if pixel_hash is None:
+        raise UsageError("there is no proof of absence for an image whose pixels cannot be registered")
+    file = AbsenceFile.decode(data)
+    own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(Genesis.decode(file.genesis))
+    found = judge_absence(file, replace(own, headers=headers or own.headers), pixel_hash=pixel_hash)
+    if keeper is not None and found.voucher is not None:
+        keeper.remember(found.seen)
+    return found

@@ -1,0 +1,249 @@
+"""Audits one image or hash, through a node or from a proof file, and defines the `Audit` result.
+
+An audit finds out whether an image is registered. The steps of the search are in `media.verdict.registry_search`. The
+node is not trusted: it only supplies possible matches and their proofs, and every proof is verified in this
+process.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from .....consensus.audit.combine_registrations import Result
+from ...base.asyncio_bridge import in_thread
+from .registration_evidence import (
+    CLAIMS_MAX,
+    JudgedClaims,
+    PrefetchedEvidence,
+    Unproven,
+    genesis_of,
+    judge_claims,
+)
+
+if TYPE_CHECKING:
+    from .....consensus.audit.evidence_verification import Subject, Verdict
+    from .....consensus.audit.extract_provenance import Provenance
+    from .....consensus.audit.judgement import JudgedClaim, Judgement
+    from .....consensus.audit.light_client import LightClient
+    from .....consensus.image_records import Record
+    from .....media.verdict.registry_search import Candidate, Lookup
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+    from .image_reading import AuditedImage
+    from .regeneration_result import Reproduction
+
+__all__ = [
+    "CLAIMS_MAX",
+    "Audit",
+    "AuditedRegistration",
+    "Result",
+    "Unproven",
+    "audit_hash",
+    "audit_image",
+    "audit_proof",
+    "check_proof",
+]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditedRegistration:
+    """One registration of an image, with its evidence and the result of verifying that evidence."""
+
+    proof: bytes
+    """The proof file, for `facechain verify`."""
+    verdict: Verdict
+    """Whether each check of this registration's proof passed.
+
+    A proof can pass them all and still come from a chain that the auditor has no reason to trust.
+    """
+    story: Provenance | None
+    """Who registered the image, when, and how it was made, according to the proof; None if a check failed."""
+    judged: JudgedClaim | None = None
+    """The audit result for this registration alone."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Audit:
+    """The result of auditing an image or hash, with its registrations and their evidence."""
+
+    result: Result
+    digest: bytes
+    """The hash that was searched for."""
+    image: AuditedImage | None
+    network_trusted: bool
+    claims: tuple[AuditedRegistration, ...]
+    """The registrations of the image itself or, for an altered copy, of its registered original."""
+    likeness: Candidate | None = None
+    """The registered image that this one resembles, if it was found by perceptual hash; otherwise None."""
+    judgement: Judgement | None = None
+    """The audit's result in words for the user: a one-line summary and the reasons."""
+    lookup: Lookup | None = None
+    """How the image was searched for, including any match by perceptual hash or watermark.
+
+    None if only a hash was audited.
+    """
+    reproduction: Reproduction | None = None
+    """What came of generating the image again, or why that was not tried. None for a saved proof of one image."""
+
+    @property
+    def regenerated(self) -> bool | None:
+        """Whether this machine got the same pixels from the registered model and seed. None if it did not try."""
+        return None if self.reproduction is None else self.reproduction.regenerated
+
+    def with_reproduction(self, found: Reproduction) -> Audit:
+        """Return this audit with the result of generating the image again, which can make it fail."""
+        judgement = None if self.judgement is None else found.apply(self.judgement)
+        result = self.result if judgement is None else judgement.result
+        return replace(self, result=result, judgement=judgement, reproduction=found)
+
+    @property
+    def primary(self) -> AuditedRegistration | None:
+        """The registration to show the user: the one that decided the audit's result, or else the oldest.
+
+        None if no registration was found.
+        """
+        chosen = None if self.judgement is None else self.judgement.primary
+        return next((claim for claim in self.claims if claim.judged is chosen), next(iter(self.claims), None))
+
+    @property
+    def erased_by(self) -> bytes | None:
+        """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
+        from .....consensus.audit.extract_provenance import erased_by
+
+        story = None if self.primary is None else self.primary.story
+        return None if story is None else erased_by(story, (claim.story for claim in self.claims))
+
+
+async def audit_hash(
+    client: NodeApi,
+    digest: bytes,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None = None,
+    ready: PrefetchedEvidence | None = None,
+) -> Audit:
+    """Find the registrations of the image with this pixel hash or file hash, and verify their proofs.
+
+    `trusted` is the id of the network that the auditor trusts. `keeper` has the headers and checkpoints saved
+    by earlier audits. Without it, a proof is trusted only if signed checkpoints link it to that network's
+    genesis. `ready` has proofs that a bulk audit has already fetched or verified, which saves requests.
+    """
+    found = await judge_claims(client, digest, None, trusted=trusted, keeper=keeper, ready=ready)
+    return _audit(found, digest, None, trusted)
+
+
+async def audit_image(
+    client: NodeApi,
+    image: AuditedImage,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None = None,
+    ready: PrefetchedEvidence | None = None,
+) -> Audit:
+    """Find an image's registrations through a node, and verify their proofs.
+
+    The image is searched for by its exact hashes, then by its watermark and its perceptual hash. `ready` has
+    any proofs for its exact hash that the caller has already fetched or verified.
+    """
+    from .....media.verdict.registry_search import look_up
+    from .remote_registry import RemoteRegistry
+
+    registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)
+    lookup = await look_up(registry)
+    match = lookup.match
+    proofs = registry.proofs[None if match is None else match.pixel_hash]
+    found = _audit(
+        JudgedClaims(judgement=lookup.judgement, proofs=proofs), image.digest, image.without_pixels(), trusted
+    )
+    likeness = None if match is None or match.distance is None else match
+    return replace(found, likeness=likeness, lookup=lookup)
+
+
+async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
+    """Return a proof file for an audited image, if possible one that others can verify with only the genesis file.
+
+    That is possible once a checkpoint includes the registration and whatever decides its result. Until then,
+    return the proof that the audit itself used. Return None if the audit found no valid proof.
+    """
+    from .....consensus.audit.combine_registrations import result_of
+    from .....consensus.audit.evidence_verification import Subject
+    from .....consensus.audit.revocation import reasons_of
+
+    claim = found.primary
+    if claim is None or claim.story is None:
+        return None
+    linked = await client.linked_evidence(claim.story.record.pixel_hash, found.claims.index(claim))
+    again = await in_thread(
+        check_proof, linked, lambda record: Subject(pixel_hash=record.pixel_hash), claim.story.network_id
+    )
+    if again.story is None or again.story.batch != claim.story.batch:
+        return claim.proof
+    agrees = result_of(reasons_of(again.story)) is result_of(reasons_of(claim.story))
+    return linked if agrees else claim.proof
+
+
+def audit_proof(
+    image: AuditedImage,
+    proof: bytes,
+    *,
+    trusted: bytes | None,
+    headers: LightClient | None = None,
+    keeper: TrustStore | None = None,
+) -> Audit:
+    """Check that a proof file shows `image` to be registered, without asking a node.
+
+    The proof is checked against the block headers in `headers` or, by default, those that the trust store
+    `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
+    """
+    from .....consensus.audit.evidence_verification import Subject
+    from .....consensus.audit.judgement import TrustAnchors, judge
+    from .....consensus.audit.proof_file_format import Evidence
+    from .....consensus.image_records import Record
+
+    evidence = Evidence.decode(proof)
+    own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
+    is_file = image.is_lossy and Record.decode(evidence.record.record).file_hash == image.file_hash
+    about = Subject(pixel_hash=None if is_file else image.pixel_hash, file_hash=image.file_hash)
+    judgement = judge([evidence], about, replace(own, headers=headers or own.headers))
+    if keeper is not None and judgement.primary is not None:
+        keeper.remember(judgement.primary.seen)
+    found = JudgedClaims(judgement=judgement, proofs=(proof,))
+    return _audit(found, image.pixel_hash or image.file_hash, image, trusted)
+
+
+def check_proof(
+    proof: bytes,
+    subject: Callable[[Record], Subject],
+    trusted: bytes | None,
+    headers: LightClient | None = None,
+) -> AuditedRegistration:
+    """Verify one untrusted proof file, and return the registration in it with the outcome of each check.
+
+    If `headers` is given, the proof's newest block must be among those block headers. Raise DecodeError if
+    the file is malformed.
+    """
+    from .....consensus.audit.judgement import TrustAnchors, judge_claim
+    from .....consensus.audit.proof_file_format import Evidence
+    from .....consensus.image_records import Record
+
+    evidence = Evidence.decode(proof)
+    about = subject(Record.decode(evidence.record.record))
+    claim = judge_claim(evidence, about, TrustAnchors(network_id=trusted, headers=headers))
+    return AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+
+
+def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
+    judgement = found.judgement
+    return Audit(
+        result=judgement.result,
+        digest=digest,
+        image=image,
+        network_trusted=trusted is not None,
+        claims=tuple(
+            AuditedRegistration(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
+            for proof, claim in zip(found.proofs, judgement.claims, strict=True)
+        ),
+        judgement=judgement,
+    )

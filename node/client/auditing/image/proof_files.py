@@ -1,0 +1,115 @@
+"""Fetches the proof file for an audit's result, and verifies proof files offline."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ....settings.data_dir import DataDir
+from ...base.errors import NotFoundError, RefusedError, UsageError
+from ..trust.header_chain import read_headers
+from ..trust.trust_store import read_network, trust_store
+from .absence_proof import fetch_absence, judge_absence_file
+from .audit import audit_proof, portable_proof
+from .image_reading import open_image, read_image
+from .regeneration_result import REFUTED
+
+if TYPE_CHECKING:
+    from .....consensus.audit.verify_absence import JudgedAbsence
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+    from .audit import Audit
+
+
+class NoProof(NotFoundError):
+    """The node has no valid proof that an image is registered, or that it is not. The message says why."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Proof:
+    """A proof that an image or a batch is registered, or that an image is not."""
+
+    content: bytes
+    """The bytes of the proof file, for `verify_proof` and `facechain verify`."""
+    absence: JudgedAbsence | None = None
+    """The verified result if this is a proof that the image is not registered; otherwise None."""
+    awaits_checkpoint: bool = False
+    """True if no checkpoint that auditors can verify covers the registration and its present status yet.
+
+    Verifying this proof then requires the chain's block headers.
+    """
+
+
+async def fetch_proof(
+    client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: TrustStore | None
+) -> Proof:
+    """Fetch a proof that the image audited in `found` is registered, or that it is not.
+
+    The proof can be verified later without a node. Raises NoProof if none is available.
+    """
+    from .....consensus.audit.proof_file_format import Evidence
+
+    if found.regenerated is False:
+        raise NoProof(f"the audit failed, and a proof file cannot show that {REFUTED}")
+    if found.claims:
+        content = await portable_proof(client, found)
+        if content is None:
+            raise NoProof("there is no valid evidence")
+        return Proof(content=content, awaits_checkpoint=not Evidence.decode(content).links)
+    pixel_hash = found.digest if found.image is None else found.image.pixel_hash
+    if pixel_hash is None:
+        raise NoProof("an image that cannot be registered has no proof of absence")
+    try:
+        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=keeper)
+    except (NotFoundError, RefusedError) as error:
+        raise NoProof(f"the node has no proof of absence: {error.message}") from error
+    return Proof(content=content, absence=absence)
+
+
+def verify_proof(
+    image: Path | bytes,
+    proof: Path | bytes,
+    *,
+    network: Path | str | None = None,
+    headers: Path | None = None,
+    data_dir: Path | None = None,
+) -> Audit | JudgedAbsence:
+    """Verify a proof file without a node. Return a `JudgedAbsence` for a proof of absence, else an `Audit`.
+
+    Both have a `result`.
+
+    Args:
+        image: the image file, or its bytes.
+        proof: the proof file, or its bytes.
+        network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
+        headers: a file from `facechain headers sync`. Its chain must contain the proof's newest block.
+        data_dir: a data directory. Its trust store, the headers and checkpoint that were verified earlier, is
+            consulted and updated.
+
+    Raises:
+        UsageError: a file is malformed.
+        CheckFailedError: the headers are invalid, or belong to another network.
+    """
+    from .....consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
+    from .....consensus.audit.batch_evidence import is_batch_proof
+    from .....consensus.base.errors import DecodeError
+
+    folder = None if data_dir is None else DataDir(root=data_dir)
+    trusted = read_network(network, folder)
+    keeper = None if folder is None else trust_store(trusted, folder)
+    chain = None if headers is None else read_headers(headers, trusted).client
+    own = open_image(image) if isinstance(image, Path) else read_image(image, "image")
+    if isinstance(proof, Path):
+        with proof.open("rb") as file:
+            name, data = str(proof), file.read(MAX_FILE_BYTES + 1)
+    else:
+        name, data = "proof", proof
+    if is_batch_proof(data):
+        raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
+    try:
+        if is_absence_file(data):
+            return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+        return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
+    except DecodeError as error:
+        raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error

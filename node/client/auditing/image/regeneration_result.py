@@ -1,0 +1,98 @@
+"""The result of generating an audited image again, and what it means for an audit and for a detection."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from .....consensus.audit.combine_registrations import Result
+from .....consensus.audit.revocation import Cause, Reason, Severity
+
+if TYPE_CHECKING:
+    from .....consensus.audit.judgement import Judgement
+    from .....media.verdict.results import Detection
+    from ...base.errors import ClientError
+
+PROVEN: Final = "this machine generated the same pixels from the registered seed, so they are no photograph"
+REFUTED: Final = "the registered model does not give this image"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reproduction:
+    """What came of generating an image again on this machine."""
+
+    regenerated: bool | None
+    """Whether the registered model and seed give the audited pixels. None if that was not tried."""
+    text: str
+    """What was found, or why nothing was tried, in words for the user."""
+    is_proven: bool = False
+    """Whether the pixels are proven to be no photograph. That takes the built-in `portraits`, because somebody
+    else's generator could simply store photographs."""
+    difference_levels: int | None = None
+    """The largest difference of any value, in levels of 255, if it is known."""
+    error: ClientError | None = None
+    """Why it could not be tried, if the caller required it."""
+    refuted_authors: tuple[str, ...] = ()
+    """The authors of other registrations of the image, whose model does not give it."""
+    further_data: str | None = None
+    """What the file holds besides the matching image and its metadata. The file is then not proven."""
+
+    def of_file_with(self, further_data: str | None) -> Reproduction:
+        """Return the result for a file that has the compared pixels, and `further_data` unless that is None."""
+        if further_data is None or not self.is_proven:
+            return self
+        text = f"the registered seed gives these pixels, but the file also holds {further_data}"
+        return replace(self, is_proven=False, text=text, further_data=further_data)
+
+    def apply(self, judgement: Judgement) -> Judgement:
+        """Return the result of an audit, corrected by this one. A match never lifts a withdrawal or adds trust."""
+        if self.regenerated is False:
+            return overruled(judgement, Result.FAILED, Cause.NOT_REPRODUCED, REFUTED)
+        if not self.refuted_authors:
+            return judgement
+        reason = Reason(cause=Cause.OTHER_REGISTRATION, severity=Severity.CAUTION, text=self._caution())
+        return replace(
+            judgement,
+            severity=max(judgement.severity, reason.severity),
+            headline=f"{judgement.headline}; {reason.text}",
+            reasons=(*judgement.reasons, reason),
+        )
+
+    def apply_to_detection(self, found: Detection) -> Detection:
+        """Return the verdict of `detect`, corrected by this result."""
+        from .....media.verdict.results import Finding, Signal
+
+        if found.lookup is None or found.registration is None:
+            return found
+        found = replace(found, lookup=replace(found.lookup, judgement=self.apply(found.lookup.judgement)))
+        if self.regenerated is not False:
+            return (
+                replace(found, notes=(*found.notes, f"Caution: {self._caution()}."))
+                if self.refuted_authors
+                else found
+            )
+        layers = (
+            replace(item, finding=Finding.ALTERED, text=REFUTED) if item.layer is Signal.PIXELS else item
+            for item in found.layers
+        )
+        return replace(
+            found,
+            finding=Finding.ALTERED,
+            headline=f"This image is registered as AI-generated, but {REFUTED}.",
+            layers=tuple(layers),
+            registration=found.registration and replace(found.registration, result=Result.FAILED),
+        )
+
+    def _caution(self) -> str:
+        return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not give it"
+
+
+def not_tried(why: str) -> Reproduction:
+    """Return the result for an image that was not generated again."""
+    return Reproduction(regenerated=None, text=why)
+
+
+def overruled(judgement: Judgement, result: Result, cause: Cause, text: str) -> Judgement:
+    """Return a judgement with a worse result, which the auditor found by looking at the image itself."""
+    reasons = (Reason(cause=cause, severity=Severity.BAD, text=text), *judgement.reasons)
+    return replace(judgement, result=result, severity=Severity.BAD, headline=text, reasons=reasons)

@@ -1,0 +1,291 @@
+"""Fetches and verifies the evidence for each registration ("claim") of an image.
+
+The evidence is checked against the auditor's trust store, which has the headers and the checkpoint that
+earlier audits saved. This module decides which evidence and headers to request. The verification itself is in
+`consensus.audit.judgement`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from ...base.asyncio_bridge import in_thread
+from ...base.errors import CheckFailedError, NotFoundError
+from ...base.responses import Fields
+
+if TYPE_CHECKING:
+    from .....consensus.audit.evidence_verification import Subject
+    from .....consensus.audit.judgement import Judgement, TrustAnchors
+    from .....consensus.audit.light_client import LightClient
+    from .....consensus.audit.not_found_reliability import Search
+    from .....consensus.audit.proof_file_format import Evidence
+    from .....consensus.audit.sibling_proofs import SharedProof
+    from .....consensus.block import SealedHeader
+    from .....consensus.params import Genesis
+    from ...base.low_level_client import NodeApi
+    from ..trust.trust_store import TrustStore
+
+Claims: TypeAlias = "dict[bytes, Evidence]"
+"""The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
+
+CLAIMS_MAX: Final = 16
+"""Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
+
+TIP_TRIES: Final = 3
+"""How often an image's proofs are fetched again if the node's newest block changes while they are checked."""
+
+
+class Unproven(CheckFailedError):
+    """The node reports a registration, but the evidence that it sends cannot be decoded."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(
+            f"the node names a registration but cannot prove it: {reason}", advice="ask another node"
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JudgedClaims:
+    """The audit result for an image, with the proof file of each of its registrations."""
+
+    judgement: Judgement
+    proofs: tuple[bytes, ...]
+
+
+PrefetchedEvidence: TypeAlias = "tuple[bytes, ...] | JudgedClaims"
+"""Work already done for an image in a bulk audit: its fetched proof files, or the result of verifying them."""
+
+
+class PrefetchedVerifier:
+    """Verifies proof files that a bulk audit has already downloaded.
+
+    It is faster than `judge_claims`, because it sends no requests and loads the auditor's saved headers only
+    once.
+    """
+
+    def __init__(self, trusted: bytes | None, keeper: TrustStore | None) -> None:
+        self._trusted = trusted
+        self._keeper = keeper
+        self._kept: TrustAnchors | None = None
+        self._shared: SharedProof | None = None
+
+    def judge(
+        self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
+    ) -> JudgedClaims | None:
+        """Verify the already downloaded proof files (`evidence`) of the image with the hash `digest`.
+
+        Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
+        auditor's saved headers or checkpoint must be updated.
+        """
+        from .....consensus.audit.evidence_verification import Subject
+        from .....consensus.audit.judgement import Result, judge, judgement_of
+        from .....consensus.audit.proof_file_format import Evidence
+        from .....consensus.audit.sibling_proofs import SharedProof
+        from .....consensus.base.errors import DecodeError
+
+        if self._shared is not None and len(evidence) == 1:
+            claim = self._shared.judge(evidence[0], subject or Subject(pixel_hash=digest))
+            if claim is not None:
+                return JudgedClaims(judgement=judgement_of((claim,), claim), proofs=evidence)
+        try:
+            claims = {proof: Evidence.decode(proof) for proof in evidence}
+        except DecodeError:
+            return None
+        own = self._anchors(claims)
+        if not claims or (self._keeper is not None and not anchors_cover(own, claims.values())):
+            return None
+        found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
+        has_news = self._keeper is not None and found.primary is not None and found.primary.seen != own.seen
+        if has_news or found.result is Result.UNVOUCHED:
+            return None
+        if len(evidence) == 1:
+            self._shared = SharedProof.of(claims[evidence[0]], found.claims[0]) or self._shared
+        return JudgedClaims(judgement=found, proofs=tuple(claims))
+
+    def _anchors(self, claims: Claims) -> TrustAnchors:
+        from .....consensus.audit.judgement import TrustAnchors
+
+        genesis = _genesis_for(self._keeper, claims)
+        if self._keeper is None or genesis is None:
+            return TrustAnchors(network_id=self._trusted)
+        self._kept = self._kept or self._keeper.own(genesis)
+        return self._kept
+
+
+async def judge_claims(
+    client: NodeApi,
+    digest: bytes,
+    subject: Subject | None,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None,
+    distance: int | None = None,
+    change: str = "",
+    search: Search | None = None,
+    ready: PrefetchedEvidence | None = None,
+) -> JudgedClaims:
+    """Fetch and verify a proof for every registration of the image with the hash `digest`.
+
+    Proofs that lead to the node's newest block are the most complete, so the auditor's saved headers
+    (`keeper`) are first extended to that block. If that fails, proofs that lead to the newest checkpoint are
+    used.
+
+    `subject` has the hashes of the audited image, or is None if only a hash is audited. `ready` has proofs
+    that a bulk audit has already fetched or verified. If `digest` belongs to an image that only resembles the
+    audited one, `distance` says how much their perceptual hashes differ, and `search` is the earlier search
+    that found no exact match.
+
+    Raises:
+        Unproven: the node reports registrations, but sends no decodable evidence for them.
+    """
+    from .....consensus.audit.judgement import Result, TrustAnchors, judge
+
+    if isinstance(ready, JudgedClaims):
+        return ready
+    claims, missing = await _fetch(client, digest, client.evidence, ready)
+    own = await in_thread(_saved_anchors, claims, keeper) or TrustAnchors(network_id=trusted)
+    for _ in range(TIP_TRIES if claims and keeper is not None else 0):
+        if anchors_cover(own, claims.values()):
+            break
+        if keeper is not None and (genesis := _genesis_for(keeper, claims)) is not None:
+            own = await keeper.follow(client, digest, genesis)
+        if own.headers is None or anchors_cover(own, claims.values()):
+            break
+        claims, missing = await _fetch(client, digest, client.evidence)
+    if not claims and distance is None:
+        asked = await search_of(client)
+        # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
+        claims, missing = await _fetch(client, digest, client.evidence)
+        search = None if claims else replace(asked, unproven=missing)
+    about = subject or _subject(digest, claims)
+    verify = partial(judge, distance=distance, change=change, search=search)
+    found = await in_thread(verify, tuple(claims.values()), about, own)
+    if found.result is Result.UNVOUCHED and trusted is not None:
+        linked, _ = await _fetch(client, digest, client.linked_evidence)
+        again = await in_thread(verify, tuple(linked.values()), about, own)
+        if linked and again.result is not Result.UNVOUCHED:
+            found, claims = again, linked
+    if keeper is not None and found.primary is not None and found.primary.seen != own.seen:
+        await in_thread(keeper.remember, found.primary.seen)
+    return JudgedClaims(judgement=found, proofs=tuple(claims))
+
+
+async def _fetch(
+    client: NodeApi,
+    digest: bytes,
+    ask: Callable[[bytes, int], Awaitable[bytes]],
+    ready: tuple[bytes, ...] | None = None,
+) -> tuple[Claims, str]:
+    """Download the proof of each registration of an image hash, oldest first.
+
+    Return the proofs, and the node's explanation if it could not supply one of them. The oldest registration
+    decides an audit's result, so no proofs are returned if the node has pruned that one.
+    """
+    from .....consensus.audit.proof_file_format import Evidence
+    from .....consensus.base.errors import DecodeError
+
+    found: Claims = {}
+    missing, failure = "", None
+    count = min(await client.claims(digest), CLAIMS_MAX) if ready is None else len(ready)
+    for number in range(count):
+        try:
+            proof = await ask(digest, number) if ready is None else ready[number]
+            found[proof] = Evidence.decode(proof)
+        except NotFoundError as error:
+            # The node has just listed this registration, so it exists, but its evidence was pruned.
+            missing = error.message
+            if number == 0:
+                break
+        except DecodeError as error:
+            failure = error
+    if failure is not None and not found:
+        raise Unproven(failure.message) from failure
+    return found, missing
+
+
+def _saved_anchors(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
+    """Load the headers and checkpoint that earlier audits saved, against which the proofs in `claims` are checked.
+
+    Return None if there is no trust store (`keeper`), or if the proofs belong to another network.
+    """
+    genesis = _genesis_for(keeper, claims)
+    return None if keeper is None or genesis is None else keeper.own(genesis)
+
+
+def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
+    """Return the genesis of the network that the trust store `keeper` follows, taken from a proof in `claims`.
+
+    Return None if there is no trust store, or if none of the proofs belongs to that network.
+    """
+    for evidence in claims.values():
+        genesis = genesis_of(evidence)
+        if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:
+            return genesis
+    return None
+
+
+def genesis_of(evidence: Evidence) -> Genesis | None:
+    """Decode the genesis that a registration's proof contains.
+
+    Return None if it is invalid. The error is reported later, when the proof is verified.
+    """
+    from .....consensus.base.errors import DecodeError
+    from .....consensus.params import read_known_genesis
+
+    try:
+        return read_known_genesis(evidence.genesis)
+    except DecodeError:
+        return None
+
+
+def anchors_cover(own: TrustAnchors, proofs: Iterable[Evidence]) -> bool:
+    """Return whether each proof leads to a block whose header the auditor has already verified."""
+    headers = own.headers
+    return headers is not None and all(_is_on(headers, item.anchor) for item in proofs)
+
+
+def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:
+    node = headers.at(anchor.height)
+    return node is not None and node.hash == anchor.hash
+
+
+def _subject(digest: bytes, claims: Claims) -> Subject:
+    """Work out whether `digest`, a hash that the user gave instead of an image, is a file hash or a pixel hash.
+
+    It is a file hash if the proofs in `claims` have it only as a file hash. Return it labelled with its kind.
+    """
+    from .....consensus.audit.evidence_verification import Subject
+
+    records = [evidence.record.record for evidence in claims.values()]
+    is_file = any(record[32:64] == digest for record in records) and all(
+        record[:32] != digest for record in records
+    )
+    return Subject(file_hash=digest) if is_file else Subject(pixel_hash=digest)
+
+
+async def search_of(client: NodeApi) -> Search:
+    """Fetch the facts that show whether a node's "not registered" is reliable, such as its height and peer count.
+
+    Facts that a node of an older release does not report get harmless defaults.
+    """
+    from .....consensus.audit.not_found_reliability import Search
+
+    status = await client.status()
+    fields = Fields.of("status", status.content)
+    clock = {} if fields.is_null("clock") else Fields.of("clock", status.content["clock"]).content
+    return Search(
+        asked=client.api,
+        network_name="".join(item if item.isprintable() else "?" for item in status.name),
+        network_id=status.network_id,
+        height=status.height,
+        time_ms=fields.number("tip_time_ms"),
+        now_ms=fields.number("now_ms"),
+        peers=fields.number("peers"),
+        is_sole_producer=status.content.get("sole_producer") is True,
+        syncing=status.syncing,
+        pruned_below=fields.optional_number("pruned_below") or 0,
+        clock_trouble=" ".join(str(clock.get("reason") or "").split()),
+    )

@@ -1,0 +1,197 @@
+"""Maintains an auditor's own chain of block headers: loads it from a file, synchronises it and saves it.
+
+Every header is validated by `consensus.audit.light_client`, whether it comes from the file or from a node.
+"""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self
+
+from ...base.errors import CheckFailedError, UsageError
+from ...base.responses import NoProgressError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from .....consensus.audit.light_client import LightClient, ProvenHeader
+    from .....consensus.audit.state_proof import EntryProof
+    from .....consensus.base.errors import ConsensusError
+    from .....consensus.params import Genesis
+    from ...base.low_level_client import NodeApi
+
+PAGE_HEADERS: Final = 2_000
+"""Headers requested at a time, about 1 MiB."""
+
+OVERLAP_HEADERS: Final = 8
+"""How many already known headers a sync downloads again, so that it notices if the node has switched to a fork."""
+
+
+MAX_FILE_BYTES: Final = 2**32
+"""Largest headers file that is loaded into memory: about eight million headers."""
+
+
+class HeaderChain:
+    """An auditor's own validated copy of the block headers, which can be updated from a node and saved to a file."""
+
+    def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
+        """Create a chain of block headers that has only the network's first block, or else those in `client`."""
+        from .....consensus.audit.light_client import LightClient
+
+        self.client: LightClient = client or LightClient.from_genesis(genesis)
+        self._items: dict[bytes, ProvenHeader] = {}
+        self._roles: dict[tuple[bytes, bytes], EntryProof] = {}
+
+    @classmethod
+    def read(cls, path: Path, *, now_ms: int) -> Self:
+        """Load a headers file and validate every header.
+
+        Raises:
+            UsageError: the file is not a headers file.
+            CheckFailedError: a header is invalid.
+        """
+        from .....consensus.audit.role_and_header_files import decode_headers_file
+        from .....consensus.base.errors import ConsensusError, DecodeError
+
+        try:
+            genesis, items = decode_headers_file(_content(path))
+            chain = cls(genesis)
+            for item in items:
+                chain.accept(item, now_ms=now_ms)
+        except DecodeError as error:
+            raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
+        except ConsensusError as error:
+            raise _refused(str(path), error) from error
+        return chain
+
+    def accept(self, item: ProvenHeader, *, now_ms: int) -> None:
+        """Validate and add a header. Raise ConsensusError if it is invalid."""
+        from .....consensus.audit.state_proof import ROLES_ROOT
+
+        node = self.client.accept(item, now_ms=now_ms)
+        self._items.setdefault(node.hash, item)
+        if item.role is not None:
+            self._roles.setdefault((item.sub_roots[ROLES_ROOT], node.producer), item.role)
+
+    def encode(self) -> bytes:
+        """Return the headers of the best chain as the bytes of a headers file.
+
+        A header needs a proof that its producer was allowed to mine. Headers that share such a proof store it
+        only once, with the first of them.
+        """
+        from .....consensus.audit.light_client import ProvenHeader
+        from .....consensus.audit.role_and_header_files import encode_headers_file
+        from .....consensus.audit.state_proof import ROLES_ROOT
+
+        roles = dict(self._roles)
+        items = []
+        for height in range(1, self.client.tip.height + 1):
+            node = self.client.at(height)
+            if node is not None:
+                item = self._items[node.hash]
+                role = roles.pop((item.sub_roots[ROLES_ROOT], node.producer), None)
+                items.append(ProvenHeader(sealed=item.sealed, sub_roots=item.sub_roots, role=role))
+        return encode_headers_file(self.client.genesis, items)
+
+    async def follow(self, node: NodeApi, *, now_ms: int, progress: Callable[[int], None]) -> None:
+        """Download and validate the block headers that the node has and this chain lacks.
+
+        The download starts a few blocks below the local tip, and goes further back if the node is on another
+        fork.
+
+        Raises:
+            CheckFailedError: the node sent an invalid header, or another one than was requested.
+        """
+        from .....consensus.audit.role_and_header_files import decode_frames
+        from .....consensus.base.errors import ConsensusError, Temporary
+
+        overlap, lowest = OVERLAP_HEADERS, self.client.base.height + 1
+        first = max(lowest, self.client.tip.height + 1 - overlap)
+        can_go_back = True
+        while True:
+            count = 0
+            try:
+                for item in decode_frames(await node.header_proofs(first, PAGE_HEADERS)):
+                    self.accept(item, now_ms=now_ms)
+                    if (height := item.sealed.header.height) != first + count:
+                        expected = f"that of block {first + count}"
+                        raise NoProgressError(node.api, "headers", expected=expected, got=f"that of {height}")
+                    count += 1
+            except Temporary as error:
+                if error.code != "missing-parent" or count or first == lowest or not can_go_back:
+                    raise _refused(node.api, error) from error
+                overlap *= 4
+                first = max(lowest, first - overlap)
+                can_go_back = first > lowest  # or a node could send the download back to its start for ever
+                continue
+            except ConsensusError as error:
+                raise _refused(node.api, error) from error
+            first += count
+            progress(first - 1)
+            if count < PAGE_HEADERS:
+                return
+
+
+def read_headers(path: Path, trusted: bytes | None) -> HeaderChain:
+    """Load and validate a file of block headers; see `HeaderChain.read`.
+
+    `trusted` is the id of the network that the headers must belong to. None accepts any network.
+    """
+    chain = HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000)
+    check_network(chain, trusted, str(path))
+    return chain
+
+
+async def sync_headers(
+    node: NodeApi, path: Path, *, trusted: bytes | None, progress: Callable[[int], None]
+) -> HeaderChain:
+    """Download a node's new block headers into the file `path`, which is created if it does not exist.
+
+    `trusted` is the required network id, if any. `progress` is called with the height reached.
+    """
+    from .....media.files.atomic_write import write_durably
+
+    if path.exists():
+        chain = read_headers(path, trusted)
+    else:
+        chain = HeaderChain(await node.genesis())
+        check_network(chain, trusted, node.api)
+    await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=progress)
+    write_durably(path, chain.encode())
+    return chain
+
+
+def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:
+    """Raise CheckFailedError unless the headers in `chain` belong to the network whose id is `trusted`.
+
+    With None, any network is accepted. `source` names the headers' file or node in the error message.
+    """
+    found = chain.client.genesis.network_id
+    if trusted is not None and found != trusted:
+        raise CheckFailedError(
+            f"the headers of {source} belong to network {found.hex()}, not to {trusted.hex()}"
+        ).with_values(expected=trusted.hex(), got=found.hex())
+
+
+def _refused(source: str, error: ConsensusError) -> CheckFailedError:
+    return CheckFailedError(f"headers of {source}: {error.diagnostics()}")
+
+
+def _content(path: Path) -> bytes:
+    """Return the bytes of a file of block headers.
+
+    If the file does not start with the format's magic bytes, return only its first few bytes. The decoder
+    then rejects it without a possibly huge file being read.
+    """
+    from .....consensus.audit.role_and_header_files import HEADERS_MAGIC
+
+    with path.open("rb") as file:
+        start = file.read(len(HEADERS_MAGIC))
+        if start != HEADERS_MAGIC:
+            return start
+        if path.stat().st_size > MAX_FILE_BYTES:
+            raise UsageError(
+                f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes"
+            ).with_values(expected=f"at most {MAX_FILE_BYTES} bytes", got=path.stat().st_size)
+        return start + file.read()

@@ -1,0 +1,168 @@
+"""Decides which node is asked about a batch, and which network is trusted for it.
+
+A node or network that the user names for this call comes first. Then comes a link, or what was remembered when the
+batch was fetched, and last the environment and the data directory's genesis file.
+
+The network of a link is trusted for that one batch. Only the user's own node gets the user's token.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Self
+
+from .....media.dataset.link import BatchLink
+from ....settings.data_dir import DataDir
+from ...base.asyncio_bridge import in_thread
+from ...base.errors import CheckFailedError, ClientError, RefusedError, UsageError
+from ...base.hash_parsing import parse_short_id
+from ...base.links import read_batch_id
+from ...base.low_level_client import NodeApi
+from ...base.node_requests import COMMAND_PATIENCE_SECONDS
+from ...base.node_url import API_VARIABLE, base_url
+from .fetched_batches import BatchSource, FetchedBatches
+from .trust_store import TrustStore, read_network, trust_store
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeAndNetwork:
+    """The node that is asked and the network that is trusted, with the rules by which one batch gets others."""
+
+    client: NodeApi | None
+    """None if no node is asked, as in `verify`."""
+    trusted: bytes | None
+    data_dir: DataDir | None
+    is_node_named: bool = False
+    """Whether the user named the node for this call, and not only in the environment."""
+    is_network_named: bool = False
+    source: BatchSource | None = None
+    """Where `client` and `trusted` are from, if they hold for only one batch."""
+
+    @classmethod
+    def offline(cls, network: Path | str | None, data_dir: Path | None) -> Self:
+        """Ask no node, and trust the network that is named or else that of the data directory."""
+        directory = None if data_dir is None else DataDir(root=data_dir)
+        trusted = read_network(network, directory)
+        return cls(client=None, trusted=trusted, data_dir=directory, is_network_named=network is not None)
+
+    @property
+    def node(self) -> NodeApi:
+        """The `client`, for a question that only a node can answer."""
+        if self.client is None:
+            raise UsageError("a link or an id can be audited only through a node")
+        return self.client
+
+    @cached_property
+    def keeper(self) -> TrustStore | None:
+        """The trust store of the trusted network. Its files never make a network trusted."""
+        return None if self.data_dir is None else trust_store(self.trusted, self.data_dir)
+
+    @property
+    def fetched(self) -> FetchedBatches:
+        """What `fetch` has remembered."""
+        return FetchedBatches(None if self.data_dir is None else self.data_dir.fetched)
+
+    async def find(self, given: BatchLink | bytes | str) -> BatchSource:
+        """Return the source of the batch that a link, an id or the start of an id names."""
+        if isinstance(given, BatchLink):
+            return await self._of_link(given)
+        start = parse_short_id(given) if isinstance(given, str) else None
+        if start is not None and not self.is_node_named:
+            given = await in_thread(self.fetched.complete, start, self.trusted) or given
+        batch = await read_batch_id(self.node, given)
+        # If the user has a network, an id means a batch there.
+        remembered = await self.remembered(batch, self.trusted)
+        return remembered or BatchSource(batch=batch, node=self.node.api, network=self.trusted)
+
+    async def _of_link(self, link: BatchLink) -> BatchSource:
+        """Return the source of a link's batch.
+
+        Raises:
+            RefusedError: the user named another network. No node has been asked then.
+            CheckFailedError: the node is on another network.
+        """
+        network = link.network or self.trusted
+        is_other_network = network != self.trusted
+        if is_other_network and self.is_network_named:
+            raise RefusedError(
+                f"the link is for network {(network or b'').hex()}, but you trust network {(self.trusted or b'').hex()}",
+                advice="check the link and --trust-network",
+            )
+        node = self.node.api if self.is_node_named else base_url(link.node)
+        source = BatchSource(batch=link.batch, node=node, network=network, is_from_link=is_other_network)
+        await self._check_node(source)
+        return source
+
+    def recorded(self, batch: bytes, network: bytes | None) -> BatchSource | None:
+        """Return the source from which a batch was fetched, or None if the user's own node and network apply."""
+        source = self.fetched.find(batch, network)
+        if source is None:
+            return None
+        if source.network != self.trusted:
+            return None if self.is_network_named else source
+        if self.is_node_named:
+            return None
+        return replace(source, is_from_link=False)
+
+    async def remembered(self, batch: bytes, network: bytes | None) -> BatchSource | None:
+        """Return the `recorded` source with a node that answers for its network. Raise ClientError if none does."""
+        source = await in_thread(self.recorded, batch, network)
+        if source is None:
+            return None
+        errors = []
+        for candidate in (replace(source, node=node) for node in dict.fromkeys(self._nodes_for(source))):
+            try:
+                await self._check_node(candidate)
+            except ClientError as error:
+                errors.append(error)
+            else:
+                return candidate
+        raise errors[0]
+
+    def _nodes_for(self, remembered: BatchSource) -> list[str]:
+        """Return the nodes to try, in order. On the user's own network, the user's own node comes first."""
+        own = self.node.api
+        if self.is_node_named:
+            return [own]
+        is_running = self.data_dir is not None and self.data_dir.run_file.exists()
+        has_node = is_running or bool(os.environ.get(API_VARIABLE))
+        if remembered.network == self.trusted:
+            return [own, remembered.node] if has_node else [remembered.node, own]
+        return [remembered.node, own] if has_node else [remembered.node]
+
+    async def _check_node(self, source: BatchSource) -> None:
+        advice = "name another node of the batch's network with --api"
+        async with self.of(source) as there:
+            try:
+                found = (await there.node.status()).network_id
+            except ClientError as error:
+                if source.node != self.node.api:
+                    is_refused = isinstance(error, RefusedError)
+                    error.advice = (
+                        "to send this node your token, name it with --api" if is_refused else advice
+                    )
+                raise
+        if source.network is not None and found != source.network:
+            raise CheckFailedError(
+                f"the node at {there.node.api} is on network {found.hex()}, and not on {source.network.hex()}",
+                advice=advice,
+            )
+
+    @asynccontextmanager
+    async def of(self, source: BatchSource | None) -> AsyncIterator[Self]:
+        """Yield the node and the network of a source, which the caller must use for that one batch.
+
+        Another node than the user's own gets no token. Without a source, the user's own are yielded.
+        """
+        if source is None:
+            yield self
+        elif self.client is None or source.node == self.client.api:
+            yield replace(self, trusted=source.network, source=source)
+        else:
+            async with NodeApi(source.node, patience_seconds=COMMAND_PATIENCE_SECONDS) as client:
+                yield replace(self, client=client, trusted=source.network, source=source)

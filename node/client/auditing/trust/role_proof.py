@@ -1,0 +1,159 @@
+"""Fetches and verifies proofs that a public key had a role, such as administrator, at a given block height."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ...base.api_tokens import ask_node
+from ...base.errors import CheckFailedError, UsageError
+from .header_chain import HeaderChain, read_headers
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from .....consensus.audit.light_client import LightClient
+    from .....consensus.audit.role_and_header_files import RoleFile, RoleVerdict
+    from ....settings.data_dir import DataDir
+    from ...base.low_level_client import NodeApi
+    from .trust_store import TrustStore
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JudgedRole:
+    """The result of verifying a proof of a key's role (such as producer): whether the key had it at block `height`."""
+
+    file: RoleFile
+    verdict: RoleVerdict
+    height: int
+    held: bool
+    network_trusted: bool
+    vouched: bool = True
+    """Whether the proof's block is among the block headers that the auditor trusts.
+
+    It is also True if the caller did not ask for that check.
+    """
+
+
+async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
+    """Fetch from a node a proof of the block heights at which the public key `key` had a role, such as producer.
+
+    Raises CheckFailedError if the proof is malformed, or is about another role or key.
+    """
+    from .....consensus.audit.role_and_header_files import RoleFile
+    from .....consensus.audit.state_proof import RoleProof
+    from .....consensus.base.errors import DecodeError
+
+    genesis = await node.genesis()
+    try:
+        proof = RoleProof.decode(await node.role_proof(role, key))
+    except DecodeError as error:
+        raise CheckFailedError(f"role proof: {error.message}") from error
+    if (proof.role.label, proof.key) != (role, key):
+        raise CheckFailedError(
+            f"the node sent a role proof for {proof.role.label} {proof.key.hex()} instead of {role} {key.hex()}"
+        ).with_values(expected=f"{role} {key.hex()}", got=f"{proof.role.label} {proof.key.hex()}")
+    return RoleFile(genesis=genesis.encode(), proof=proof)
+
+
+def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
+    """Ask the node at `api` for a proof of when `key` held a role, such as producer. This call blocks."""
+    return ask_node(api, data_dir, lambda node: role_file(node, role, key))
+
+
+def fetch_with_headers(
+    role: str, key: bytes, keeper: TrustStore | None, *, api: str, data_dir: DataDir
+) -> tuple[RoleFile, LightClient | None]:
+    """Fetch a proof of when `key` held a role, together with the block headers against which to check it.
+
+    The headers come from the auditor's local store of verified headers, passed as `keeper`. That store is
+    first brought up to date from the node. None is returned in place of the headers if there is no such
+    store, or if the node is on another network.
+    """
+    from .....consensus.params import Genesis
+
+    async def ask(node: NodeApi) -> tuple[RoleFile, LightClient | None]:
+        file = await role_file(node, role, key)
+        genesis = Genesis.decode(file.genesis)
+        if keeper is None or genesis.network_id != keeper.network_id:
+            return file, None
+        return file, (await keeper.follow(node, None, genesis)).headers
+
+    return ask_node(api, data_dir, ask)
+
+
+def read_role_file(path: Path) -> RoleFile | None:
+    """Read a saved proof of a key's role. Return None for another kind of file, and raise DecodeError if malformed."""
+    from .....consensus.audit.role_and_header_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
+
+    with path.open("rb") as file:
+        data = file.read(MAX_ROLE_FILE_BYTES + 1)
+    return RoleFile.decode(data) if data.startswith(ROLE_MAGIC) else None
+
+
+def judge_role(
+    file: RoleFile,
+    *,
+    height: int | None,
+    trusted: bytes | None,
+    headers: HeaderChain | LightClient | None,
+    must_vouch: bool = False,
+) -> JudgedRole:
+    """Verify a proof of a key's role, and find out whether the key held that role at the block height `height`.
+
+    If `height` is None, the height of the block for which the proof was made is used. `trusted` is the id of
+    the network that the auditor expects, if any.
+
+    If `must_vouch` is true, the result's field `vouched` says whether that block is among `headers`, the
+    block headers that the auditor trusts.
+
+    Raises:
+        CheckFailedError: the proof is invalid, or does not cover the height.
+    """
+    from .....consensus.audit.light_client import LightClient
+    from .....consensus.audit.role_and_header_files import verify_role_file
+    from .....consensus.base.errors import ConsensusError
+
+    anchor = file.proof.anchor
+    checked_height = anchor.height if height is None else height
+    client = headers if headers is None or isinstance(headers, LightClient) else headers.client
+    if must_vouch and client is not None and client.at(anchor.height) is None:
+        client = None
+    try:
+        verdict = verify_role_file(file, network_id=trusted, headers=client)
+        held = file.proof.held_at(checked_height)
+    except ConsensusError as error:
+        raise CheckFailedError(f"role proof: {error.message}") from error
+    return JudgedRole(
+        file=file,
+        verdict=verdict,
+        height=checked_height,
+        held=held,
+        network_trusted=trusted is not None,
+        vouched=client is not None or not must_vouch,
+    )
+
+
+def verify_role_proof(
+    path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: TrustStore | None
+) -> JudgedRole:
+    """Verify a saved proof of a key's role, without a node.
+
+    The proof is checked against the block headers in the file `headers`. Without that file, the headers that
+    the auditor has saved in its trust store (`keeper`) are used.
+    """
+    from .....consensus.base.errors import DecodeError
+    from .....consensus.params import Genesis
+
+    chain = None if headers is None else read_headers(headers, trusted)
+    try:
+        file = read_role_file(path)
+        if file is None:
+            raise UsageError(
+                f"{path} is not a role proof",
+                advice="to verify an image, give both the image and its proof file",
+            )
+        saved_headers = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
+    except DecodeError as error:
+        raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
+    return judge_role(file, height=height, trusted=trusted, headers=chain or saved_headers, must_vouch=True)
