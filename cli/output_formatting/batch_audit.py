@@ -15,11 +15,15 @@ from ...node.client.auditing.data_set.results import BatchAudit
 from ...node.client.auditing.image.bulk_audit import ImageProblem
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows, remedy_lines
+from .bulk_audit_lines import printable_name
 from .data_set_statements import (
+    EXACT,
+    HASHES_PROVEN,
     ONLY_FROM_LINK,
     completeness,
     fault_rows,
     files_json,
+    found_images_proven,
     images_text,
     label_lines,
     labels_text,
@@ -37,6 +41,8 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "headline": _headline(found),
         "proven": found.is_proven,
         "contents_proven": found.are_contents_proven,
+        "exact": found.is_exact,
+        "why_not_exact": found.why_not_exact,
         "complete": None if found.folder is None else found.is_complete,
         "path": None if found.folder is None else str(found.folder),
         "title": title_of(provenance),
@@ -118,15 +124,14 @@ def _headline(found: BatchAudit) -> str:
 
 def _statements(found: BatchAudit) -> Iterator[str]:
     """Yield what is proven about the images that are there, and apart from that whether they are all."""
-    which = (
-        "every registered pixel hash" if found.folder is None else "every image of the batch in this folder"
-    )
     if found.result is Result.VERIFIED and not found.are_contents_proven:
         yield ONLY_A_CLAIM
-    yield from proof_lines(found, proven=which if found.are_contents_proven else None)
+    yield from proof_lines(found, proven=_proven(found))
     if found.folder is None:
         yield "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
         return
+    if found.are_contents_proven and not found.is_exact:
+        yield f"Not exact: {printable_name(str(found.why_not_exact))}."
     yield from label_lines(found.labels)
     yield completeness(
         present=found.registered - found.excused - found.missing,
@@ -138,6 +143,14 @@ def _statements(found: BatchAudit) -> Iterator[str]:
         yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
     if found.problems and found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}:
         yield "If you took a part of the batch or moved its images yourself, pass --subset."
+
+
+def _proven(found: BatchAudit) -> str | None:
+    if not found.are_contents_proven:
+        return None
+    if found.folder is None:
+        return HASHES_PROVEN
+    return EXACT if found.is_exact else found_images_proven(found)
 
 
 def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:

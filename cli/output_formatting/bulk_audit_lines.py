@@ -79,10 +79,11 @@ def text_line(item: Audited) -> str:
     return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}{note}"
 
 
-def json_line(item: Audited, not_checked: Sequence[str] = ()) -> str:
+def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | None = None) -> str:
     """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`.
 
-    `not_checked` has the files beside the image that no audit covers. The line names the first few.
+    `not_checked` has the files beside the image that no audit covers. The line names the first few. `exact` says
+    whether the image's data set is exact, if that is known.
     """
     row = row_of(item)
     content: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
@@ -94,6 +95,8 @@ def json_line(item: Audited, not_checked: Sequence[str] = ()) -> str:
         content["problem"] = item.problem.value
     if not_checked:
         content["not_checked"] = list(not_checked[:SHOWN_MAX])
+    if exact is not None:
+        content["exact"] = exact
     return json.dumps(content)
 
 

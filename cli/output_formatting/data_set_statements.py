@@ -20,16 +20,28 @@ ONLY_FROM_LINK: Final = (
 )
 
 
+_SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
+EXACT: Final = f"Proven: the data set holds no photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
+HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
+
+
+def found_images_proven(found: BatchAudit | LooseAudit) -> str:
+    """Say what is proven about a data set that is not exact."""
+    which = (
+        "the image that was found" if found.proven == 1 else f"the {found.proven:,} images that were found"
+    )
+    tables = () if found.labels is None else found.labels.tables
+    labels = f", and the labels in {names_text(tables)} are the registered ones" if tables else ""
+    return f"Proven: for {which}, {_SAME_PIXELS}{labels}. Other programs may read more from these files."
+
+
 def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
-    """Yield what is proven, and what is not. `proven` names the images for which the proof holds, if it does."""
-    unchecked = f"Not checked: {names_text(found.not_checked)}." if found.not_checked else ""
-    if proven is not None:
-        yield (
-            f"Proven: for {proven}, this machine generated the same pixels from the registered seed, so they are no "
-            f"photograph. {unchecked}"
-        ).rstrip()
-    elif unchecked:
-        yield unchecked
+    """Yield what is proven, and what is not. `proven` is the sentence on the images, if all are proven."""
+    unchecked = f"Not checked: {names_text(found.not_checked)}." if found.not_checked else None
+    if proven or unchecked:
+        yield " ".join(filter(None, (proven, unchecked)))
+    if proven and found.not_compared:
+        yield f"Not compared: {names_text(found.not_compared)}."
     for why in found.not_tried:
         if why == NOT_SAMPLED.text:
             yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
@@ -95,11 +107,13 @@ def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
             "checked": labels.checked,
             "not_checked": labels.not_checked,
             "not_compared": labels.not_compared,
+            "tables": labels.tables,
             "problems": labels.problems,
             "missing": labels.is_missing,
         },
         "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
         "not_checked": found.not_checked,
+        "not_compared": found.not_compared,
         "further_data": dict(found.further_data),
     }
 

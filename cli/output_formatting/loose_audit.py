@@ -15,6 +15,7 @@ from .data_set_statements import (
     completeness,
     fault_rows,
     files_json,
+    found_images_proven,
     images_text,
     label_lines,
     labels_text,
@@ -41,6 +42,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
         "result": _result(found),
         "headline": _headline(found),
         "proven": found.is_proven,
+        "exact": False,
         "images": found.images,
         "tried": found.tried,
         "reproduced": found.reproduced,
@@ -67,13 +69,14 @@ def _share_json(share: BatchShare) -> dict[str, Any]:
 def loose_lines(found: LooseAudit) -> list[str]:
     """Return the audit as text: the result, what is proven, the bad images, and each batch with its share."""
     if not found.images and found.exit_code is ExitCode.OK:
-        unchecked = f"Not checked, beside the batch folders in {found.path}: {names_text(found.not_checked)}."
-        return [unchecked] if found.not_checked else []
+        others = {"checked": found.not_checked, "compared": found.not_compared}
+        where = f"beside the batch folders in {found.path}"
+        return [f"Not {what}, {where}: {names_text(names)}." for what, names in others.items() if names]
     lines = [f"{_result(found).upper().replace('-', ' ')}: {_headline(found)}"]
     if found.exit_code is ExitCode.OK and not found.is_proven:
         lines.append(ONLY_A_CLAIM)
     lines += [
-        *proof_lines(found, proven="every image here" if found.is_proven else None),
+        *proof_lines(found, proven=found_images_proven(found) if found.is_proven else None),
         *label_lines(found.labels),
     ]
     if found.exit_code is ExitCode.UNVOUCHED and not found.network_trusted:

@@ -30,7 +30,7 @@ from ..common.trusted_network import trusted_network
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.audit import audit_json, audit_lines
 from .audit_many import AuditRun, is_many
-from .audit_output import subset_option
+from .audit_output import exact_choice, exact_option, subset_option
 from .verify import verify
 
 if TYPE_CHECKING:
@@ -44,7 +44,16 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--regenerate", "--api", "--trust-network", "--subset", "--proof", "--out", "--verbose"],
+        USUAL: [
+            "--regenerate",
+            "--api",
+            "--trust-network",
+            "--subset",
+            "--exact",
+            "--proof",
+            "--out",
+            "--verbose",
+        ],
         "Regenerating": [
             "--no-regenerate",
             "--generator",
@@ -74,6 +83,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
     help="Write a line for each image to a .csv or .jsonl file. Images that already have a line are skipped.",
 )
 @subset_option
+@exact_option
 @regenerate_flags
 @regeneration_options
 @network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
@@ -96,6 +106,7 @@ def audit(
     as_json: bool,
     verbose: bool = False,
     subset: bool = False,
+    exact: bool = False,
 ) -> int:
     """Find out who registered an image, when, and from which model.
 
@@ -109,19 +120,25 @@ def audit(
     A registration proves which key registered these pixels, and when.
     That the image is synthetic is its author's claim, unless it is a public image of the built-in `portraits`: that
     is generated again here and compared. A generator that is not an ONNX file needs the extra 'producer'.
+    Only a folder that has exactly what `fetch` writes is proven as a whole.
 
     Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
     withdrawn or disputed, 8 inconclusive (you have no trust anchor, or the node may not know all
     registrations).
     """
-    policy = regeneration_policy(
-        means, regenerate=regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
-    )
+    choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
+    policy = regeneration_policy(means, regenerate=exact_choice(choice, exact=exact))
     subjects = (subject, *more)
     run = AuditRun(
-        policy=policy, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json, subset=subset
+        policy=policy,
+        trust_network=trust_network,
+        api=api,
+        data_dir=data_dir,
+        as_json=as_json,
+        subset=subset,
+        exact=exact,
     )
-    if out is not None or is_many(subjects) or run.names_batch(subject):
+    if out is not None or exact or is_many(subjects) or run.names_batch(subject):
         return run.audit(subjects, out=out, proof=proof)
     result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
     if not result.claims and run.find_batch(subject) is not None:

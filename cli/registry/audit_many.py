@@ -23,6 +23,7 @@ from ..common.saved_proof import write_proof
 from ..common.trusted_network import is_api_named, trusted_network
 from ..errors import ExitCode, UsageError
 from .audit_output import AuditOutput
+from .next_commands import NextCommands
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
@@ -88,6 +89,7 @@ class AuditRun:
     data_dir: DataDir
     as_json: bool
     subset: bool = False
+    exact: bool = False
     _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
     _codes: set[int] = field(default_factory=set)
 
@@ -143,7 +145,9 @@ class AuditRun:
                     "there is nothing to audit: the list is empty",
                     advice="give one hash or path on each line",
                 )
-            output = AuditOutput(file, out, as_json=self.as_json, regenerate=regenerate)
+            output = AuditOutput(
+                file, out, self._commands(), as_json=self.as_json, regenerate=regenerate, exact=self.exact
+            )
             if proof is not None:
                 output.refuses_plain_folder = UsageError(_ONE_PROOF)
             singles: list[Path | str] = []
@@ -166,6 +170,9 @@ class AuditRun:
             self._audit_images(singles, output)
             return output.finish(self._codes)
 
+    def _commands(self) -> NextCommands:
+        return NextCommands(api=self.api, trust_network=self.trust_network, data_dir=self.data_dir)
+
     def _auditor(self, client: NodeApi, listener: AuditListener) -> Auditor:
         from ...node.client.auditing.data_set.auditor import Auditor
         from ...node.client.auditing.trust.node_and_network import NodeAndNetwork
@@ -186,7 +193,10 @@ class AuditRun:
         output.prints_every_image = prints_every_image
         has_lines = prints_every_image or output.has_lines
         with bars(quiet=has_lines and output.is_on_terminal) as output.on_progress:
-            return self._ask(lambda client: work(self._auditor(client, output)))
+            try:
+                return self._ask(lambda client: work(self._auditor(client, output)))
+            finally:
+                output.release()
 
     def _audit_hash(
         self, subject: str, output: AuditOutput, *, is_batch: bool, is_only: bool

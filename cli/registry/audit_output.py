@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from tempfile import SpooledTemporaryFile
+from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
@@ -25,16 +27,33 @@ from ..output_formatting.bulk_audit_lines import (
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from ...consensus.audit.batch_evidence import RegisteredBatch
     from ...media.dataset.reader import Contents
     from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
     from ...node.client.auditing.image.bulk_audit import Audited
+    from ...node.client.auditing.trust.fetched_batches import BatchSource
     from ..output_formatting.audit_file import AuditFile
+    from .next_commands import NextCommands
 
 subset_option = click.option(
     "--subset",
     is_flag=True,
     help="Accept a data set that has only some images of its batch, or has them under other names.",
 )
+exact_option = click.option(
+    "--exact",
+    is_flag=True,
+    help="Exit with 2 unless the data set is a folder with only what `fetch` writes, and so holds no photograph. "
+    "This implies --regenerate.",
+)
+_HELD_IN_MEMORY_BYTES: Final = 2**24
+
+
+def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noqa: FBT001 - a value, not a switch
+    """Return which images are generated again, given the choice of the flags --regenerate and --no-regenerate."""
+    if exact and regenerate is False:
+        raise UsageError("--exact generates every image again", advice="leave out --no-regenerate")
+    return True if exact else regenerate
 
 
 class AuditOutput(AuditListener):
@@ -43,9 +62,16 @@ class AuditOutput(AuditListener):
     sums_up_plain_folders = False
 
     def __init__(
-        self, file: AuditFile | None, path: Path | None, *, as_json: bool, regenerate: bool = False
+        self,
+        file: AuditFile | None,
+        path: Path | None,
+        commands: NextCommands,
+        *,
+        as_json: bool,
+        regenerate: bool = False,
+        exact: bool = False,
     ) -> None:
-        """With `regenerate`, a saved result counts only if its image was generated again."""
+        """With `regenerate`, a saved result counts only if its image was generated again. `exact` is --exact."""
         super().__init__()
         self.file = file
         self.prints_every_image = False
@@ -54,6 +80,12 @@ class AuditOutput(AuditListener):
         self.refuses_plain_folder: UsageError | None = None
         """The error for a plain folder, if the command's options do not suit one."""
         self._path = path
+        self._commands = commands
+        self._needs_exact = exact
+        self._exact: bool | None = None
+        """Whether all subjects so far are exact. None before the first."""
+        self._held: IO[str] | None = None
+        """The lines of JSON that wait until it is known whether their folder is exact."""
         self._as_json = as_json
         self._regenerate = regenerate
         self._seen: set[str] = set()
@@ -77,13 +109,20 @@ class AuditOutput(AuditListener):
         """Whether --json or --out asks for a line on every image."""
         return self._as_json or self.file is not None
 
+    def proof(self, batch: RegisteredBatch, name: str) -> None:
+        self._commands.note_proof(batch, name)
+
     def start(self, contents: Contents, *, is_plain: bool) -> None:
+        from ...node.client.auditing.data_set.exact_folder import why_other_entries
+
         if is_plain and self.refuses_plain_folder is not None:
             raise self.refuses_plain_folder
         self._is_plain = is_plain
         self._not_checked = () if is_plain else contents.unchecked_files(())
         if is_plain:
             say_left_out(contents.left_out())
+        elif self._as_json and self.file is None and why_other_entries(contents) is None:
+            self._held = SpooledTemporaryFile(_HELD_IN_MEMORY_BYTES, "w+", encoding="utf-8")  # noqa: SIM115 - see `release`
 
     def has_result(self, name: str) -> bool:
         """Return whether this run has met the image before, or an earlier run has saved its result."""
@@ -93,6 +132,7 @@ class AuditOutput(AuditListener):
         return self.file is not None and self.file.has(name, regenerated=self._regenerate)
 
     def image(self, item: Audited, *, is_loose_file: bool = False) -> None:
+        self._commands.note_image(item)
         if self._is_plain:
             self.add_single(item)
         elif self.has_lines or self.prints_every_image or (is_loose_file and self.prints_loose_files):
@@ -103,15 +143,28 @@ class AuditOutput(AuditListener):
 
     def add(self, item: Audited) -> None:
         """Write the line of one image."""
-        if self.file is None:
-            show(json_line(item, self._not_checked) if self._as_json else text_line(item))
-            self._printed.append(row_of(item))
-        else:
+        if self.file is not None:
             self.file.add(item, self._not_checked)
+            return
+        self._printed.append(row_of(item))
+        if self._held is not None:
+            self._held.write(f"{json_line(item, self._not_checked)}\n")
+        else:
+            show(json_line(item, self._not_checked, exact=False) if self._as_json else text_line(item))
+
+    def release(self, *, is_exact: bool = False) -> None:
+        """Print the lines that were held back."""
+        if self._held is not None:
+            with self._held as lines:
+                self._held = None
+                lines.seek(0)
+                for line in lines:
+                    show(json.dumps(json.loads(line) | {"exact": is_exact}))
 
     def add_single(self, item: Audited) -> None:
         """Write the line of an image that no batch's report will cover."""
         self.add(item)
+        self._exact = False
         if item.audit is not None and item.audit.primary is not None:
             self._counts.add(item.audit.reproduction, item.audit.primary.story)
             self._lacks_network |= item.exit_code is ExitCode.UNVOUCHED and not item.audit.network_trusted
@@ -120,21 +173,34 @@ class AuditOutput(AuditListener):
         """Print the report on a batch."""
         from ..output_formatting.batch_audit import batch_json, batch_lines
 
+        self.release(is_exact=found.is_exact)
+        self._exact = found.is_exact and self._exact is not False
         self._batches.append(batch_json(found))
         self._codes.add(found.exit_code)
         self._report(batch_lines(found))
+        if found.folder is not None and found.are_contents_proven and not found.is_exact:
+            self._suggest_fetch(found.batch, found.source, found.folder)
 
     def end_data_set(self, found: DataSetAudit) -> None:
         """Print the report on a data set's loose images, and cancel the saved lines on files that are gone."""
         from ..output_formatting.loose_audit import loose_json, loose_lines
 
         self._codes.add(found.exit_code)
+        self._exact = found.is_exact and self._exact is not False
         self._not_checked, self._is_plain = (), False
         if found.loose is not None and not found.loose.is_plain:
             self._loose.append(loose_json(found.loose))
             self._report(loose_lines(found.loose))
+            for share in found.loose.shares if found.loose.is_proven else ():
+                self._suggest_fetch(share.batch, None, found.path)
         if self.file is not None:
             self.file.settle(f"{found.path}/", only_faults=found.loose is not None and found.loose.is_plain)
+
+    def _suggest_fetch(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> None:
+        if (command := self._commands.fetch_exact(batch, source, path)) is not None:
+            # The command is not wrapped, so that it can be copied.
+            for line in ("", "To get an exact folder, which is proven as a whole:", f"    {command}"):
+                (say if self._as_json or self._printed else show)(line)
 
     def _report(self, lines: list[str]) -> None:
         """Print a report: as a message, if standard output has JSON or a line for each image."""
@@ -149,6 +215,12 @@ class AuditOutput(AuditListener):
     def finish(self, codes: Iterable[int] = ()) -> int:
         """Print the summary, and return the most severe exit code of all results and of `codes`."""
         content = summary(self._printed if self.file is None else self.file.rows)
+        is_exact = bool(self._exact)
+        if self._needs_exact or self._batches or self._loose:
+            content["exact"] = is_exact
+        if self._needs_exact and not is_exact:
+            say("FAILED: --exact accepts only a folder that has what `fetch` writes, and nothing else.")
+            self._codes.add(ExitCode.FAILED)
         content["exit_code"] = int(most_severe_code((content["exit_code"], *self._codes, *codes)))
         if self._counts.tried:
             content |= {"tried": self._counts.tried, "reproduced": self._counts.reproduced}

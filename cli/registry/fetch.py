@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     cls=LongNameOption,
     exists=True,
     metavar="FILE",
-    help="Ask no node, and generate a public batch of portraits again from its proof file.",
+    help="Ask no node, and generate a public batch of portraits again from its proof file, or an archive with it.",
 )
 @trust_network_option
 @api_option

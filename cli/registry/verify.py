@@ -31,7 +31,8 @@ from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.absence_proof import absence_json, absence_lines
 from ..output_formatting.audit import audit_lines, claim_json, judgement_json
 from ..output_formatting.evidence_checks import other_image_lines
-from .audit_output import AuditOutput, subset_option
+from .audit_output import AuditOutput, exact_choice, exact_option, subset_option
+from .next_commands import NextCommands
 
 if TYPE_CHECKING:
     from ...node.client.auditing.data_set.auditor import Auditor
@@ -41,7 +42,15 @@ if TYPE_CHECKING:
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--network", "--regenerate", "--no-regenerate", "--subset", "--headers", "--verbose"],
+        USUAL: [
+            "--network",
+            "--regenerate",
+            "--no-regenerate",
+            "--subset",
+            "--exact",
+            "--headers",
+            "--verbose",
+        ],
         "Role proofs and detection results": ["--height", "--signer", "--trust"],
     },
     epilog=examples(
@@ -82,6 +91,7 @@ if TYPE_CHECKING:
     help="For a detection result: certificates, in PEM, of authorities whose signers you trust. Repeatable.",
 )
 @subset_option
+@exact_option
 @regenerate_flags
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @verbose_option
@@ -103,6 +113,7 @@ def verify(
     no_regenerate: bool = False,
     more: tuple[Path, ...] = (),
     subset: bool = False,
+    exact: bool = False,
 ) -> int:
     """Check a proof file or a signed result offline.
 
@@ -124,10 +135,10 @@ def verify(
     from ...node.client.auditing.trust.role_proof import verify_role_proof
     from ..output_formatting.role_proof import RoleProofReport
 
-    choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
+    choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
     is_data_set = holds_many(image)
     for saved, checked in ((proof, image), (image, proof)):
-        if saved is not None and not (is_data_set or regenerate or more) and is_result_file(saved):
+        if saved is not None and not (is_data_set or choice or more) and is_result_file(saved):
             return _verify_result(saved, checked, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     named = None if trusted is None else trusted.hex()
@@ -147,9 +158,16 @@ def verify(
             headers=headers,
             data_dir=data_dir.root,
         )
-        return _verify_data_set(image, auditor, as_json=as_json)
-    if regenerate or more:
-        what = "--regenerate needs a data set and" if regenerate else "several proofs need a data set with"
+        commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
+        return _verify_data_set(
+            image, auditor, AuditOutput(None, None, commands, as_json=as_json, exact=exact)
+        )
+    if choice or more:
+        what = (
+            f"{'--exact' if exact else '--regenerate'} needs a data set and"
+            if choice
+            else "several proofs need a data set with"
+        )
         raise UsageError(
             f"{what} the proof of its batch", advice="save it with `facechain audit FOLDER --proof FILE`"
         )
@@ -163,13 +181,15 @@ def verify(
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
 
 
-def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], *, as_json: bool) -> int:
+def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
     from ...node.client.base.asyncio_bridge import run_offline
 
-    output = AuditOutput(None, None, as_json=as_json)
     output.prints_loose_files = False
-    with bars(quiet=as_json and output.is_on_terminal) as output.on_progress:
-        found = run_offline(make_auditor(listener=output).audit_data_set(path))
+    with bars(quiet=output.has_lines and output.is_on_terminal) as output.on_progress:
+        try:
+            found = run_offline(make_auditor(listener=output).audit_data_set(path))
+        finally:
+            output.release()
     output.end_data_set(found)
     return output.finish()
 

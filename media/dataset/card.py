@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -21,8 +21,8 @@ from ..marks.generator_model import VERSION_DETAIL, model_label
 from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
 from .built_in_models import VARIETIES, ModelFacts, facts_of
-from .croissant import Description, set_croissant_title, write_croissant
-from .layout import CARD_FILE, IMAGES, METADATA_FILE
+from .croissant import Description, croissant_text, with_croissant_title
+from .layout import CARD_FILE, CROISSANT_FILE, IMAGES, METADATA_FILE
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
 from .table import FILE_NAME, read_text
@@ -105,13 +105,27 @@ class DataCard:
 
 
 def write_card(folder: Path, card: DataCard) -> None:
-    """Write the card and the Croissant file of a folder whose table is complete.
+    """Write the card and the Croissant file of a new folder whose table is complete.
 
-    `add_registration` fills in the card's last section. What a user wrote below an earlier card is kept.
+    `add_registration` fills in the card's last section.
     """
-    table = summarize_table(folder, counted=(PERSON_ID, *ATTRIBUTES) if card.variety else ())
-    write_croissant(folder, _description(card), table)
-    below = (read_text(folder / CARD_FILE, CARD_BYTES_MAX) or "").partition(_END)[2] or "\n"
+    with (folder / METADATA_FILE).open("rb") as table:
+        texts = describe(card, table)
+    for name, text in texts.items():
+        write_file(folder / name, text.encode(errors="replace"))
+
+
+def describe(card: DataCard, rows: Iterable[bytes], link: str | None = None) -> dict[str, str]:
+    """Return the card and the Croissant file for the lines of a table, by their names."""
+    table = summarize_table(rows, counted=(PERSON_ID, *ATTRIBUTES) if card.variety else ())
+    texts = {
+        CROISSANT_FILE: croissant_text(replace(_description(card), link=link), table),
+        CARD_FILE: _card_text(card, table),
+    }
+    return texts | _titled(texts, card.batch_title, card.author)
+
+
+def _card_text(card: DataCard, table: TableSummary) -> str:
     by_meaning: dict[str, list[str]] = {}
     for name, meaning in card.columns.items():
         by_meaning.setdefault(meaning, []).append(f"`{name}`" if name.isidentifier() else _as_text(name))
@@ -132,23 +146,32 @@ def write_card(folder: Path, card: DataCard) -> None:
         *_about_model(card.facts),
         _section("This batch is not registered yet. Its author can register it with `facechain submit`."),
     ]
-    write_file(folder / CARD_FILE, ("\n".join(lines) + below).encode(errors="replace"))
-    if card.batch_title is not None:
-        set_title(folder, card.batch_title, card.author)
+    return "\n".join(lines) + "\n"
 
 
 def set_title(folder: Path, title: str | None, author: str | None) -> None:
     """Show a batch's title with its author in a folder's card and Croissant file. None removes an earlier title."""
-    text = read_text(folder / CARD_FILE, CARD_BYTES_MAX) or ""
+    texts = {name: read_text(folder / name, CARD_BYTES_MAX) or "" for name in (CROISSANT_FILE, CARD_FILE)}
+    for name, text in _titled(texts, title, author).items():
+        if text != texts[name]:
+            write_file(folder / name, text.encode())
+
+
+def _titled(texts: Mapping[str, str], title: str | None, author: str | None) -> dict[str, str]:
+    text = texts[CARD_FILE]
     if (found := _HEADING.search(text)) is None or (title is None and found["below"] is None):
-        return
+        return {}
     heading = summary = found["below"] or found["heading"]
     if title is not None:
         # Markdown also links a bare address, and drops the # that ends a heading.
         shown = re.sub(r"(?i):(?=//)|(?<=www)\.|@|(?<= )#", r"\\\g<0>", _as_text(title))
         heading = f"{shown}\n\n{summary}, titled by {_as_text(author or 'its author')}. {_ABOUT_TITLES}"
-    set_croissant_title(folder, summary, title, author)
-    write_file(folder / CARD_FILE, f"{text[: found.start()]}---\n\n# {heading}{text[found.end() :]}".encode())
+    return {
+        CROISSANT_FILE: with_croissant_title(
+            texts[CROISSANT_FILE], summary, title, author, had_title=found["below"] is not None
+        ),
+        CARD_FILE: f"{text[: found.start()]}---\n\n# {heading}{text[found.end() :]}",
+    }
 
 
 def add_registration(
@@ -156,8 +179,15 @@ def add_registration(
 ) -> None:
     """Name the batch, its network and its author in a folder's card, if it has one. Other text is kept."""
     text = read_text(folder / CARD_FILE, CARD_BYTES_MAX)
-    if text is None:
-        return
+    if text is not None:
+        text = with_registration(text, registration, is_published=is_published, is_generated=is_generated)
+        write_file(folder / CARD_FILE, text.encode())
+
+
+def with_registration(
+    text: str, registration: FolderRegistration, *, is_published: bool, is_generated: bool
+) -> str:
+    """Return a card whose last section is about this registration."""
     batch, network = registration.batch.hex(), registration.network_id.hex()
     options = f"--api URL_OF_A_NODE --trust-network {network}"
     paragraphs = [
@@ -165,6 +195,7 @@ def add_registration(
             f"- **Batch:** `{batch}`\n"
             f"- **Network:** {_as_text(registration.network_name)} (`{network}`)\n"
             f"- **Author:** `{registration.author.hex()}`"
+            + ("" if registration.link is None else f"\n- **Link:** <{registration.link}>")
         ),
         (
             "Anybody can create a network, so confirm its id with a source other than this folder. "
@@ -184,7 +215,13 @@ def add_registration(
         ]
     before, _, rest = text.partition(_BEGIN)
     after = rest.split(_END, 1)[-1] or "\n"
-    write_file(folder / CARD_FILE, f"{before.rstrip()}\n\n{_section(*paragraphs)}{after}".encode())
+    return f"{before.rstrip()}\n\n{_section(*paragraphs)}{after}"
+
+
+def split_card(text: str) -> tuple[str, str] | None:
+    """Return the part of a card that facechain writes, and a user's text below it. None for another kind of card."""
+    above, end, below = text.partition(_END)
+    return (above + end, below) if end else None
 
 
 def license_of(terms: str | None) -> str:

@@ -9,13 +9,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ..files.atomic_write import write_file
 from ..formats.identification import FORMATS
-from .layout import CROISSANT_FILE, IMAGES, METADATA_FILE
-from .table import FILE_NAME, read_text
+from .layout import IMAGES, METADATA_FILE
+from .table import FILE_NAME
 
 if TYPE_CHECKING:
     from .built_in_models import ModelFacts
@@ -58,10 +56,11 @@ class Description:
     facts: ModelFacts | None
     meanings: Mapping[str, str]
     suffixes: tuple[str, ...]
+    link: str | None = None
 
 
-def write_croissant(folder: Path, about: Description, table: TableSummary) -> None:
-    """Write the file of a folder whose table is complete."""
+def croissant_text(about: Description, table: TableSummary) -> str:
+    """Return the file for a folder with this table."""
     media_types = sorted(
         {kind.media_type for kind in FORMATS if not kind.suffixes.isdisjoint(about.suffixes)}
     )
@@ -71,6 +70,7 @@ def write_croissant(folder: Path, about: Description, table: TableSummary) -> No
         "conformsTo": f"{_VOCABULARY}1.0",
         "name": _name(about.title),
         "description": f"{about.title}. {about.origin}",
+        "url": about.link,
         "license": about.license,
         "citeAs": about.credit,
         "keywords": ["synthetic"],
@@ -92,27 +92,34 @@ def write_croissant(folder: Path, about: Description, table: TableSummary) -> No
         ],
         "recordSet": [{"@type": "cr:RecordSet", "@id": _RECORDS, "field": list(_fields(about, table))}],
     }
-    _write(folder, content)
+    return _encode(content)
 
 
-def set_croissant_title(folder: Path, summary: str, title: str | None, author: str | None) -> None:
-    """Name a folder's data set by `title` and `author`, or without a title by `summary`. A damaged file is left alone."""
+def with_croissant_title(
+    text: str, summary: str, title: str | None, author: str | None, *, had_title: bool
+) -> str:
+    """Name a data set by `title` and `author`, or without a title by `summary`.
+
+    A damaged file is left as it is, and so is one that a user wrote or gave a name or a creator.
+    """
     try:
-        content = json.loads(read_text(folder / CROISSANT_FILE, FILE_BYTES_MAX) or "")
+        content = json.loads(text)
     except (ValueError, RecursionError):
-        return
-    if isinstance(content, dict):
-        creator = {"@type": "sc:Organization", "name": author} if title and author else None
-        _write(folder, content | {"name": title or _name(summary), "creator": creator})
+        return text
+    if not isinstance(content, dict) or not str(content.get("description")).startswith(f"{summary}. "):
+        return text
+    if not had_title and (content.get("name") != _name(summary) or "creator" in content):
+        return text
+    creator = {"@type": "sc:Organization", "name": author} if title and author else None
+    return _encode(content | {"name": title or _name(summary), "creator": creator})
 
 
 def _name(summary: str) -> str:
     return re.sub(r"\W+", "-", summary.replace(",", "")).lower()
 
 
-def _write(folder: Path, content: Mapping[str, object]) -> None:
-    text = json.dumps({name: value for name, value in content.items() if value is not None}, indent=1)
-    write_file(folder / CROISSANT_FILE, f"{text}\n".encode())
+def _encode(content: Mapping[str, object]) -> str:
+    return json.dumps({name: value for name, value in content.items() if value is not None}, indent=1) + "\n"
 
 
 def _responsible_ai(about: Description) -> dict[str, object]:

@@ -53,6 +53,13 @@ class LabelTable:
     """The names of its labels, in order."""
     is_text: bool = False
     """Whether every value is text, as in CSV, whatever it stands for."""
+    is_sidecar: bool = False
+    """Whether it is the JSON file beside an image."""
+
+    @property
+    def shown_name(self) -> str:
+        """Its name in an answer, where one pattern stands for all JSON files beside images."""
+        return "*.json" if self.is_sidecar else self.name
 
     @property
     def is_loaded(self) -> bool:
@@ -189,7 +196,7 @@ def read_sidecar(name: str, data: bytes) -> LabelRow:
     }
     values = inner | {key: value for key, value in content.items() if not isinstance(value, dict)}
     columns = dict.fromkeys(column for column in values if column != FILE_NAME)
-    return LabelRow(LabelTable(name=name, columns=columns), values)
+    return LabelRow(LabelTable(name=name, columns=columns, is_sidecar=True), values)
 
 
 def _place(table: LabelTable, path: str) -> str:

@@ -12,6 +12,9 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qs, urlsplit
 
+NODE_CHARACTERS_MAX: Final = 300
+"""Limit of a node's address in the files of a data set, so that it cannot carry other data."""
+
 _ID: Final = "[0-9a-fA-F]{64}"
 _PAGE: Final = re.compile(f"(?P<prefix>.*)/(?:statement|gallery)/(?P<batch>{_ID})/?")
 _NODE: Final = re.compile(
@@ -40,6 +43,14 @@ class BatchLink:
 def is_public_address(url: str) -> bool:
     """Return whether a node's URL suits links: it has no password, no query, and nothing that a shell would run."""
     return _NODE.fullmatch(url) is not None
+
+
+def checked_link(text: str | None, *, batch: bytes, network: bytes) -> str | None:
+    """Return `text` if it is a link to this batch, as facechain writes one into a card. Otherwise return None."""
+    node, _, _ = (text or "").rpartition("/statement/")
+    if len(node) > NODE_CHARACTERS_MAX or not node.isascii() or not is_public_address(node):
+        return None
+    return text if text == str(BatchLink(node=node, batch=batch, network=network)) else None
 
 
 def is_web_address(text: str) -> bool:

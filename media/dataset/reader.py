@@ -11,7 +11,7 @@ import os
 import posixpath
 import re
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -111,6 +111,9 @@ class Contents:
         closed = data_set.source.litter
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
+        self.is_whole_folder = not self._prefix and data_set.path.is_dir()
+        """Whether these contents are at the top of a folder that the user named."""
+        self._sidecars: set[str] = set()
         self.path = data_set.path / self._prefix
         self.subject_prefix = data_set.subject_prefix + self._prefix
         """What turns a name into the path that an answer shows."""
@@ -174,6 +177,19 @@ class Contents:
         """Name the charts, the files that are `not_checked`, and `further` ones. A hidden folder stands for its files."""
         others = {system_prefix_of(name) or name for name in (*self.not_checked, *further)}
         return (*sorted(others), *self.charts)
+
+    def uncompared_files(self, tables: Collection[str], unchecked: Collection[str]) -> tuple[str, ...]:
+        """Name the files that are neither images nor compared `tables`, apart from those that are named as `unchecked`."""
+        known = {
+            *self.images,
+            *self.hidden_images,
+            *self.columnar,
+            *self._sidecars,
+            *tables,
+            *self.not_checked,
+        }
+        others = {system_prefix_of(name) or name for name in self.names if name not in known}
+        return tuple(sorted(others.difference(unchecked)))
 
     def scan(self, around: Contents | None = None) -> None:
         """Find out what each file is, and read the tables of labels. The scanned contents `around` these may have more.
@@ -351,6 +367,7 @@ class Contents:
         for name in filter(self.names.__contains__, sidecar_names(image)):
             try:
                 rows.append(read_sidecar(name, self.read(name, SIDECAR_BYTES_MAX)))
+                self._sidecars.add(name)
             except FileRejected as error:
                 self.tables.unusable[name] = error.message
         return rows

@@ -32,10 +32,19 @@ class FolderRegistration:
     parts: tuple[bytes, ...]
     terms: str | None = None
     """The terms of use, in a fetched folder. A produced one has them in its stage records."""
+    writer: str | None = None
+    """The version of the texts that `fetch` wrote. Releases up to 0.7.0 name none."""
+    link: str | None = None
+    """The link from which the folder was fetched. Use it only through `checked_link`."""
 
 
 def write_registration(folder: Path, registration: FolderRegistration) -> None:
     """Write or replace a folder's `registration.json`."""
+    write_file(folder / REGISTRATION_FILE, encode_registration(registration))
+
+
+def encode_registration(registration: FolderRegistration) -> bytes:
+    """Return the contents of `registration.json`."""
     content = {
         "format": FORMAT,
         "batch": registration.batch.hex(),
@@ -43,12 +52,12 @@ def write_registration(folder: Path, registration: FolderRegistration) -> None:
         "network_id": registration.network_id.hex(),
         "network_name": registration.network_name,
         "author": registration.author.hex(),
-        **({} if registration.terms is None else {"terms": registration.terms}),
+        "terms": registration.terms,
+        "writer": registration.writer,
+        "link": registration.link,
     }
-    write_file(
-        folder / REGISTRATION_FILE,
-        json.dumps(content, sort_keys=True, separators=(",", ":")).encode() + b"\n",
-    )
+    stated = {name: value for name, value in content.items() if value is not None}
+    return json.dumps(stated, sort_keys=True, separators=(",", ":")).encode() + b"\n"
 
 
 def read_registration(folder: Path) -> FolderRegistration | None:
@@ -81,6 +90,8 @@ def parse_registration(text: str, name: str) -> FolderRegistration | None:
             batch=_read_id(content["batch"]),
             parts=(first, *others),
             terms=str(content["terms"]) if content.get("terms") else None,
+            writer=str(content["writer"]) if content.get("writer") else None,
+            link=str(content["link"]) if content.get("link") else None,
         )
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise FileRejected(

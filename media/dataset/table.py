@@ -23,9 +23,14 @@ TABLE_BYTES_MAX: Final = 2**29
 
 def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
     """Write one line of JSON for each image into `folder`, atomically."""
+    with staged(folder / METADATA_FILE) as path, path.open("wb") as file:
+        file.writelines(encode_rows(rows))
+
+
+def encode_rows(rows: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
+    """Yield the lines of a table."""
     encode = json.JSONEncoder(separators=(",", ":")).encode
-    with staged(folder / METADATA_FILE) as path, path.open("w", encoding="utf-8", newline="\n") as file:
-        file.writelines(encode(row) + "\n" for row in rows)
+    return (f"{encode(row)}\n".encode() for row in rows)
 
 
 def read_metadata(folder: Path) -> Iterator[dict[str, object]]:

@@ -5,12 +5,10 @@ from __future__ import annotations
 import hashlib
 import json
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
 
-from .layout import METADATA_FILE
 from .table import FILE_NAME
 
 TYPED_BYTES: Final = 2**23
@@ -32,22 +30,21 @@ class TableSummary:
     """How often each value occurs, in the columns that were asked for."""
 
 
-def summarize_table(folder: Path, *, counted: Collection[str]) -> TableSummary:
-    """Summarise the table that `write_metadata` has just written, and count the values of the `counted` columns."""
+def summarize_table(lines: Iterable[bytes], *, counted: Collection[str]) -> TableSummary:
+    """Summarise the lines that `encode_rows` gave, and count the values of the `counted` columns."""
     digest, size_bytes = hashlib.sha256(), 0
     found: dict[str, set[type]] = {}
     early: dict[str, str | None] | None = None
     counts: dict[str, Counter[object]] = {name: Counter() for name in counted}
-    with (folder / METADATA_FILE).open("rb") as table:
-        for line in table:
-            digest.update(line)
-            for name, value in json.loads(line).items():
-                found.setdefault(name, set()).add(type(value))
-                if name in counts and isinstance(value, str | int):
-                    counts[name][value] += 1
-            size_bytes += len(line)
-            if early is None and size_bytes > TYPED_BYTES:
-                early = _types(found)
+    for line in lines:
+        digest.update(line)
+        for name, value in json.loads(line).items():
+            found.setdefault(name, set()).add(type(value))
+            if name in counts and isinstance(value, str | int):
+                counts[name][value] += 1
+        size_bytes += len(line)
+        if early is None and size_bytes > TYPED_BYTES:
+            early = _types(found)
     types = _types(found)
     return TableSummary(
         sha256=digest.hexdigest(), types=types, has_late_types=early not in (None, types), counts=counts

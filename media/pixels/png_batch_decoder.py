@@ -70,6 +70,18 @@ def is_plain(data: bytes) -> bool:
     return _filtered(data, SIDE_PIXELS_MAX) is not None
 
 
+def is_bare(data: bytes, *, is_decoded: bool = False) -> bool:
+    """Return whether a file is an intact 8-bit RGB PNG of a portrait's size with only IHDR, IDAT and IEND.
+
+    Its zlib stream must declare the usual window, which some decoders enforce and others ignore. `is_decoded` says
+    that `decode_png_batch` has accepted the file, which has then checked all else.
+    """
+    has_usual_window = data[_HEADER_BYTES + 8 : _HEADER_BYTES + 9] == b"\x78" and any(
+        data[_HEADER_BYTES : _HEADER_BYTES + 4]
+    )
+    return has_usual_window and (is_decoded or _filtered(data, MANY_SIDE_PIXELS_MAX) is not None)
+
+
 def has_only_pixels(data: bytes) -> bool:
     """Return whether a file is a PNG with nothing but IDAT chunks between its header and its end.
 

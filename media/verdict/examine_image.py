@@ -43,6 +43,8 @@ class AuditedImage:
 
     Only an image that is small enough to be a portrait is examined for this, since no other can be proven.
     """
+    is_bare_png: bool = False
+    """Whether the file is a PNG with nothing but pixels, as `fetch` writes one. Only the audit of a data set checks it."""
 
     @property
     def digest(self) -> bytes:

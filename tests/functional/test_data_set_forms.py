@@ -3,6 +3,7 @@
 import gzip
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -96,7 +97,16 @@ def test_intact_set_is_proven_and_complete(check, network, form):
             "CC BY 4.0",
         ):
             assert fact in text
-        assert "Not checked" not in text
+        assert ("Not checked" in text, "no photograph" in text) == (False, form == "folder")
+
+
+@pytest.mark.parametrize("form", ["zip", "Parquet"])
+def test_suggested_command_writes_an_exact_folder(check, form):
+    path = FORMS[form](FACES, OUT)
+    for text in check(path, "--exact", code=2):
+        words = shlex.split(text.partition("as a whole: facechain")[2].partition("FAILED")[0])
+        assert run(words) == 0
+        check(words[words.index("--out") + 1], "--exact")
 
 
 @pytest.mark.parametrize("form", FORMS)

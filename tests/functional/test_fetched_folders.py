@@ -1,6 +1,7 @@
 """A fetched folder passes its audit, a second fetch keeps what its user added, and its proof restores it."""
 
 import asyncio
+import shlex
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.media.formats.chunks import png_chunk
 from facechain.node.client import (
     AsyncNodeClient,
     CheckFailedError,
@@ -87,6 +89,46 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(keeper
     assert card.read_bytes().endswith(b"-->\n\n## Our notes\n")
 
 
+@pytest.mark.parametrize(
+    "name,edit",
+    [
+        ("croissant.json", lambda _: '{"name": "Ours"}'),
+        ("croissant.json", lambda text: text.replace('"synthetic"', '"synthetic",\n  "Ours"')),
+        ("README.md", lambda _: "# Ours\n"),
+        ("README.md", lambda text: text.replace("tags:", "pretty_name: Ours\ntags:")),
+    ],
+)
+def test_second_fetch_destroys_no_text_of_the_user(keeper, client, name, edit):
+    batch, file = register(keeper, BATCH, 1), FACES / name
+    client.fetch(batch.group, FACES)
+    file.write_text(own := edit(file.read_text()))
+    (warning,) = client.fetch(batch.group, FACES).warnings
+    assert name in warning
+    client.fetch(batch.group, FACES)
+    assert list(contents(FACES).values()).count(own.encode()) == 1
+
+
+def test_second_fetch_renews_its_own_texts_after_a_column_was_removed(keeper, client):
+    batch = register(keeper, BATCH, 4)
+    client.fetch(batch.group, FACES, count=1)
+    rows = list(read_metadata(FACES))
+    for table in ([row | {"mine": 1} for row in rows], rows):
+        write_metadata(FACES, table)
+        assert client.fetch(batch.group, FACES).warnings == ()
+    assert client.audit_batch(FACES).is_exact
+
+
+def test_marked_files_are_not_exact_and_the_suggested_commands_leave_the_marks_out(keeper, client, capsys):
+    marked = portrait(0)[:33] + png_chunk(b"caBX", b"a manifest") + portrait(0)[33:]
+    batch = register(keeper, BATCH, 1, instead={0: marked})
+    client.ask(lambda api: api.put_objects([marked]))
+    client.fetch(batch.group, FACES)
+    assert run(["audit", "faces", "--exact"]) == 2
+    for command in capsys.readouterr().out.splitlines()[-1].split(";"):
+        assert run(shlex.split(command)[1:]) == 0
+    assert run(["audit", "faces-exact", "--exact"]) == 0
+
+
 def test_withdrawal_on_a_chain_without_a_trust_anchor_deletes_and_excuses_nothing(keeper, client):
     batch = register(keeper, BATCH, 2)
     client.fetch(batch.group, FACES)
@@ -142,9 +184,11 @@ def test_first_images_are_whole_people_and_pass_as_a_subset(keeper, client, caps
     assert [
         run([command, "faces", *flag]) for command in ("audit", "verify") for flag in ([], ["--subset"])
     ] == [1, 0, 1, 0]
+    assert run(["audit", "faces", "--subset", "--exact"]) == 0
     assert client.fetch(batch.group, FACES, count=1).images == len(list(read_metadata(FACES))) == 4
     assert client.fetch(batch.group, FACES).kept == 4
     assert client.audit_batch(FACES).is_complete
+    assert client.audit_batch(FACES).is_exact
 
 
 def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client, capsys, monkeypatch, silent):

@@ -1,13 +1,15 @@
-"""An audit accounts for every file of a batch folder, so that "Proven" is true of all that a loader gets from it."""
+"""An audit accounts for every file of a batch folder, and proves it as a whole only if it is what `fetch` writes."""
 
 import csv
-import hashlib
+import io
 import json
 import os
 import random
+import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -16,10 +18,10 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.media.formats.chunks import png_chunk, png_chunks
-from facechain.node.client import NodeClient, verify_data_set
+from facechain.node.client import ClientError, NodeClient, verify_data_set
 from facechain.node.client.auditing.data_set import batch_check
 from support.commands import output
-from support.portrait_batches import checkpoint, photograph, put, register
+from support.portrait_batches import checkpoint, encoded, photograph, put, register
 from support.smuggling import (
     FAILING,
     FIRST,
@@ -28,9 +30,10 @@ from support.smuggling import (
     NAMED,
     SMUGGLED,
     add,
+    both,
     edit,
+    edit_image,
     frame,
-    is_proven_whole,
     photo_rows,
 )
 from support.submitting import serve
@@ -78,7 +81,7 @@ def test_smuggled_data_fails(verify, what):
 @pytest.mark.parametrize("name", NAMED)
 def test_unknown_file_is_named_next_to_the_proof(verify, name):
     NAMED[name](FACES)
-    assert f"so they are no photograph. Not checked: {name}." in verify()
+    assert f"may read more from these files. Not checked: {name}." in verify()
     assert [json.loads(line)["not_checked"] for line in verify("--json").splitlines()] == [[name]] * 2
 
 
@@ -91,11 +94,74 @@ def test_image_with_further_data_is_not_proven(verify, what):
 
 
 @pytest.mark.parametrize("what", HARMLESS)
-def test_harmless_change_is_no_exception(verify, what):
+def test_harmless_change_is_proven_but_not_exact(verify, what):
     HARMLESS[what](FACES)
     text = verify()
-    assert "Proven:" in text
-    assert ("Not checked" in text, "Caution" in text) == (False, False)
+    assert "Proven: for the 2 images that were found" in text
+    assert ("Not checked" in text, "Caution" in text, "no photograph" in text) == (False, False, False)
+
+
+def test_fetched_folder_is_exact(verify):
+    assert "Proven: the data set holds no photograph." in verify()
+    assert [json.loads(line)["exact"] for line in verify("--json", "--exact").splitlines()] == [True] * 2
+    edit("README.md", b"# 2 images", b"# Our 2 images")(FACES)
+    assert [json.loads(line)["exact"] for line in verify("--json").splitlines()] == [False] * 2
+    assert "Not exact: `fetch` writes other contents into README.md." in " ".join(
+        verify("--exact", code=2).split()
+    )
+
+
+def test_answer_names_uncompared_files_and_the_command_for_an_exact_folder(verify, fetched, capsys):
+    add("images/00000000.cls", b"3")(FACES)
+    assert "labels in metadata.jsonl are" in (text := verify())
+    assert "images/00000000.cls" in text.partition("Not compared:")[2]
+    assert run(shlex.split(text.partition("as a whole: facechain")[2])) == 0
+    assert run(["verify", "faces-exact", "--exact", "--network", fetched[1]]) == 0
+
+
+def test_stored_folder_of_the_first_writer_stays_exact():
+    folder = Path(__file__).parents[1] / "vectors/fetched-folder-1"
+    network = json.loads((folder / "registration.json").read_text())["network_id"]
+    assert verify_data_set(folder, network=network).is_exact
+
+
+def without_writer(folder):
+    named = json.loads((folder / "registration.json").read_text())
+    del named["writer"]
+    (folder / "registration.json").write_text(json.dumps(named, separators=(",", ":")) + "\n")
+
+
+def linked(name):
+    return lambda folder: (folder / name).symlink_to((folder / name).rename("elsewhere").absolute())
+
+
+def with_node(address):
+    def change(folder):
+        node = json.loads((folder / "registration.json").read_text())["link"].partition("/statement")[0]
+        for name in ("registration.json", "README.md", "croissant.json"):
+            edit(name, node.encode(), address)(folder)
+
+    return change
+
+
+NOT_EXACT = {
+    "an earlier release": without_writer,
+    "an empty folder": lambda folder: (folder / "a").mkdir(),
+    "a linked image": linked(FIRST),
+    "a linked card": linked("README.md"),
+    "a link that is none": with_node(b"data:image/x,abc"),
+    "a palette": edit_image(lambda data: data[:33] + png_chunk(b"PLTE", bytes(3)) + data[33:]),
+    "another suffix": both(
+        lambda folder: (folder / FIRST).rename(folder / "images/00000000.PNG"),
+        edit("metadata.jsonl", b".png", b".PNG"),
+    ),
+}
+
+
+@pytest.mark.parametrize("what", NOT_EXACT)
+def test_exact_refuses_a_proven_folder_that_fetch_does_not_write(verify, what):
+    NOT_EXACT[what](FACES)
+    assert "Proven: for the 2 images" in verify("--exact", code=2)
 
 
 def test_changed_licence_is_named(verify):
@@ -118,7 +184,7 @@ def test_charts_of_a_produced_folder_and_their_hidden_copies_are_named(verify):
         (copy, photograph()),
     ):
         add(name, data)(FACES)
-    assert f"no photograph. Not checked: clustering/.ipynb_checkpoints, {chart}." in verify()
+    assert f"these files. Not checked: clustering/.ipynb_checkpoints, {chart}." in verify()
 
 
 def test_hidden_image_that_is_not_also_in_its_place_is_misplaced(verify):
@@ -150,66 +216,70 @@ def rearrange_chunks(rng, file):
 LOAD = """
 import hashlib, json, sys
 from pathlib import Path
-import cv2, datasets
-from PIL import Image
+import cv2, datasets, mlcroissant
 from torchvision.datasets import ImageFolder
 
-def pillow(file):
-    with Image.open(file) as image:
-        return [image.seek(number) or image.convert("RGB") for number in range(getattr(image, "n_frames", 1))]
+def plain(value):
+    return hashlib.sha256(value.tobytes()).hexdigest() if hasattr(value, "tobytes") else str(value)
 
-def opencv(file):
-    return [Image.fromarray(page[..., 2::-1]) for page in cv2.imreadmulti(str(file), flags=cv2.IMREAD_COLOR)[1]]
+def rows(items):
+    return [{name: plain(value) for name, value in row.items()} for row in items]
 
-def hub(folder):
-    rows = [row for split in datasets.load_dataset(folder).values() for row in split]
-    return [value for row in rows for value in row.values() if isinstance(value, Image.Image)]
-
-def hashes(load, subject):
-    try:
-        return [hashlib.sha256(image.convert("RGB").tobytes()).hexdigest() for image in load(subject)]
-    except Exception:
-        return []
-
-found = {}
-for folder in sys.argv[1:]:
-    files = [file for file in Path(folder).rglob("*") if file.is_file()]
-    found[folder] = {
-        "Pillow": [item for file in files for item in hashes(pillow, file)],
-        "OpenCV": [item for file in files for item in hashes(opencv, file)],
-        "ImageFolder": hashes(lambda root: [image for image, _ in ImageFolder(root, allow_empty=True)], folder),
-        "datasets": hashes(hub, folder),
+def load(folder):
+    files = sorted(file for file in Path(folder).rglob("*") if file.is_file())
+    return {
+        "datasets": rows(row for split in datasets.load_dataset(folder).values() for row in split),
+        "ImageFolder": [(plain(image), label) for image, label in ImageFolder(folder)],
+        "OpenCV": [plain(page) for file in files for page in cv2.imreadmulti(str(file), flags=cv2.IMREAD_UNCHANGED)[1]],
+        "mlcroissant": rows(mlcroissant.Dataset(jsonld=f"{folder}/croissant.json").records("default")),
     }
-print(json.dumps(found))
+
+print(json.dumps(list(map(load, sys.argv[1:]))))
 """
 
 
-def test_loaders_get_only_the_portraits_from_what_is_proven_without_exception(fetched, tmp_path):
-    honest, network = fetched
-    portraits = {
-        hashlib.sha256(Image.open(file).tobytes()).hexdigest() for file in (honest / "images").iterdir()
-    }
-    proven = []
-    for seed in range(60):
-        rng, folder = random.Random(seed), Path(shutil.copytree(honest, tmp_path / f"faces{seed}"))
-        if seed % 2:
-            rearrange_chunks(rng, folder / FIRST)
-        for name in [
-            *rng.sample(sorted(HARMLESS), 2),
-            *rng.sample(sorted(SMUGGLED), rng.choice((0, 1, 1)) * (seed % 2 == 0)),
-        ]:
-            (HARMLESS | SMUGGLED)[name](folder)
-        if is_proven_whole(verify_data_set(folder, network=network, regenerate=True)):
-            proven.append(str(folder))
-    assert 10 < len(proven) < 50
-    offline = {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
-    loaded = json.loads(
-        subprocess.check_output([sys.executable, "-c", LOAD, *proven], env=os.environ | offline)
+def change_at_random(rng, folder):
+    """Change a byte, a name or a file."""
+    file = rng.choice(sorted(path for path in folder.rglob("*") if path.is_file()))
+    data, at = file.read_bytes(), rng.randrange(file.stat().st_size)
+    other = bytes([data[at] ^ 1 << rng.randrange(8)])
+    name = rng.choice(
+        (file.name.upper(), f".{file.name}", f"0{file.name}", "00000002.png", f"../{file.name}")
     )
-    for folder, by_loader in loaded.items():
-        assert {item for items in by_loader.values() for item in items} <= portraits, (folder, by_loader)
-    for loader in ("Pillow", "OpenCV", "ImageFolder", "datasets"):
-        assert sum(set(by_loader[loader]) == portraits for by_loader in loaded.values()) > 5, loader
+    rng.choice(
+        [
+            *[lambda: file.write_bytes(data[:at] + other + data[at + 1 :])] * 3,
+            lambda: file.write_bytes(rng.choice((data[:at], data + other))),
+            lambda: file.rename(file.parent / name),
+            lambda: shutil.copy(file, folder / "images" / Path(name).name),
+            file.unlink,
+            lambda: rearrange_chunks(rng, folder / FIRST),
+            lambda: edit_image(lambda png: encoded(Image.open(io.BytesIO(png)), compress_level=at % 10))(
+                folder
+            ),
+            lambda: with_node(b"https://other.example/a")(folder),
+            lambda: (HARMLESS | SMUGGLED)[rng.choice(sorted(HARMLESS | SMUGGLED))](folder),
+        ]
+    )()
+
+
+def test_loaders_get_the_same_from_every_changed_folder_that_is_still_exact(fetched, tmp_path):
+    honest, network = fetched
+    exact = []
+    for seed in range(60):
+        folder = Path(shutil.copytree(honest, tmp_path / f"{seed}/faces{seed}"))
+        with suppress(shutil.SameFileError):
+            change_at_random(random.Random(seed), folder)
+        with suppress(ClientError):
+            if verify_data_set(folder, network=network, regenerate=True).is_exact:
+                exact.append(str(folder))
+    assert 5 < len(exact) < 30
+    offline = {"HF_HOME": str(tmp_path / "cache"), "HF_HUB_OFFLINE": "1", "USE_TORCH": "0"}
+    before, *after = json.loads(
+        subprocess.check_output([sys.executable, "-c", LOAD, honest, *exact], env=os.environ | offline)
+    )
+    assert [len(items) for items in before.values()] == [2] * 4
+    assert dict(zip(exact, after, strict=True)) == dict.fromkeys(exact, before)
 
 
 @pytest.fixture

@@ -234,4 +234,4 @@ HARMLESS = {
     ),
     "a text chunk": edit_image(lambda data: data[:33] + png_chunk(b"tEXt", b"Title\0a face") + data[33:]),
 }
-"""The folder is still proven, without an exception."""
+"""The folder is still proven, and no file is named as not checked."""

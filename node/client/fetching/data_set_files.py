@@ -1,39 +1,36 @@
-"""Writes the files that describe a fetched batch: its registration, its table and its card."""
+"""Prepares the folder of a fetched batch, and saves the files that describe it without destroying a user's text."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping
+from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Final
 
-from ....consensus.audit.model_terms import has_declared_origin, registered_terms
-from ....media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, add_registration, write_card
-from ....media.dataset.layout import IMAGES, is_produced_folder
+from ....media.dataset.card import CARD_BYTES_MAX, split_card
+from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
-from ....media.dataset.table import CLUSTER, FILE_NAME, image_stem, read_metadata, write_metadata
-from ....media.dataset.title import title_of
+from ....media.dataset.table import read_text
+from ....media.errors import FileRejected
+from ....media.files.atomic_write import write_file
 from ....media.files.file_names import is_litter
 from ....media.files.temporary import is_temporary
-from ..auditing.data_set.label_comparison import ChainLabels
 from ..base.errors import RefusedError
 
-if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ....media.dataset.published_labels import PublishedLabels
-
-
-def registration_of(batch: RegisteredBatch) -> FolderRegistration:
-    """Return what a folder says about a verified batch."""
-    provenance = batch.provenance
-    terms = dict.fromkeys(filter(None, (registered_terms(part.provenance) for part in batch.parts)))
-    return FolderRegistration(
-        network_id=provenance.network_id,
-        network_name=provenance.network_name,
-        author=provenance.author,
-        batch=batch.id,
-        parts=tuple(part.id for part in batch.parts),
-        terms="; ".join(terms) or None,
-    )
+_VARYING: Final = re.compile(
+    r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+ | ^\|[ ]`\w+`[ ]\|.*
+    | https?://\S*/statement/ | (?<=,[ ]titled[ ]by[ ]).*(?=\.[ ]A[ ]title) | ,$""",
+    re.VERBOSE,
+)
+"""Matches what differs between two runs of `fetch`: hashes, counts, the link's node and the author's name."""
+_OCCASIONAL: Final = re.compile(
+    r"""-[ ]\*\*Link:\*\*[ ]<> | "(url|name)":[ ]"" | These[ ]labels[ ]are[ ]missing,.* | (-[ ]|")images?/\*?\.?\w+"?""",
+    re.VERBOSE,
+)
+"""Matches the lines that one run may write, and the next one not."""
+_ADDED_FIELD: Final = re.compile(r'"@type": "cr:Field",(?:(?!"@type").)*?: added by a user\."', re.DOTALL)
+"""Matches what a Croissant file says about a column that a user added to the table, and may have removed since."""
 
 
 def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
@@ -50,74 +47,65 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     in_the_way = (
         path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
     )
-    if not holds_fetched(folder, registration) and (name := min(in_the_way, default=None)) is not None:
+    is_earlier = holds_fetched(folder, registration)
+    if not is_earlier and (name := min(in_the_way, default=None)) is not None:
         raise RefusedError(
             f"{folder} is not empty, since it has {name}, and this batch was not fetched into it",
             advice="choose another folder",
         )
-    write_registration(folder, registration)
+    if not is_earlier:
+        write_registration(folder, registration)
     (folder / IMAGES).mkdir(exist_ok=True)
 
 
-def write_data_set(
-    folder: Path,
-    batch: RegisteredBatch,
-    images: Sequence[BatchMember],
-    names: Mapping[str, str],
-    published: PublishedLabels | None = None,
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Write the table and the card for those images that have a file in `names`, keeping what a user added.
+def save_texts(folder: Path, files: Mapping[str, bytes]) -> list[str]:
+    """Write the files of `fetched_texts`, and return a warning for each in whose place a user wrote something.
 
-    Return the columns that are from the chain or `published`, and the registered ones that the table lacks.
+    A user's own card, and a Croissant file with any line of the user's, stay as they are. A card that was changed above
+    its end must be renewed, or `datasets` would load withdrawn images from its cache. It is first saved under another name.
     """
-    chain, derived, added = ChainLabels(batch), dict[str, object](), dict[str, object]()
-    authored = dict[str, object]()
-    table = list(read_metadata(folder))
-    earlier = {image_stem(row): row for row in table}
-    stems = {image.stem for image in batch.images()} if table else set()
+    warnings: list[str] = []
+    for name, data in files.items():
+        path = folder / name
+        if name not in {CARD_FILE, CROISSANT_FILE}:
+            write_file(path, data)
+        elif (renewed := _renewed(path, data.decode(), warnings)) is not None:
+            write_file(path, renewed.encode(errors="replace"))
+        else:
+            warnings.append(
+                f"{path} has text of your own, so it was not updated. To get a new one, rename it and fetch again"
+            )
+    return warnings
 
-    def rows() -> Iterator[dict[str, object]]:
-        for image in images:
-            if image.stem in names:
-                labels = chain.of(image)
-                row = {FILE_NAME: f"{IMAGES}/{names[image.stem]}", **labels}
-                if published is not None and chain.parts[image.part].published == chain.published:
-                    own = {
-                        name: value
-                        for name, value in published.labels_of(image.stem).items()
-                        if name not in row
-                    }
-                    authored.update(own)
-                    row |= own
-                others = {
-                    name: value for name, value in earlier.get(image.stem, {}).items() if name not in row
-                }
-                derived.update(labels)
-                added.update(others)
-                yield row | others
-        yield from (row for row in table if image_stem(row) not in stems)
 
-    write_metadata(folder, rows())
-    missing = tuple(name for name in chain.committed if name not in added and name not in authored)
-    provenance, registration = batch.provenance, registration_of(batch)
-    meanings = {CLUSTER: "its cluster.", **PORTRAIT_COLUMNS}
-    kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
-    card = DataCard(
-        title=f"{len(names):,} images, registered as {kinds}",
-        batch_title=title_of(provenance),
-        author=provenance.author_name or provenance.author.hex(),
-        images_hash=batch.id,
-        model=None if provenance.model is None else provenance.model.stage,
-        terms=registration.terms,
-        is_declared=has_declared_origin(provenance),
-        variety=chain.variety,
-        columns={name: meanings[name] for name in derived}
-        | {name: PERSON_ID_COLUMN.get(name, "published by the author.") for name in authored},
-        suffixes=tuple(sorted({name[name.rindex(".") :] for name in names.values()})),
-        notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)
-        if missing
-        else (),
+def _renewed(path: Path, new: str, warnings: list[str]) -> str | None:
+    """Return the new text of the card or the Croissant file, or None if the present file must stay."""
+    try:
+        old = read_text(path, CARD_BYTES_MAX) or ""
+    except FileRejected:
+        return None
+    if not old.strip():
+        return new
+    if path.name == CROISSANT_FILE:
+        return None if _has_other_lines(_ADDED_FIELD.sub("", old), new) else new
+    if (parts := split_card(old)) is None:
+        return None
+    above, below = parts
+    if _has_other_lines(above, new):
+        copy = next(filter(lambda item: not item.exists(), _copies_of(path)))
+        write_file(copy, path.read_bytes(), replace=False)
+        warnings.append(f"{path} was renewed, and the card with your changes is now {copy}")
+    return new.rstrip("\n") + (below or "\n")
+
+
+def _has_other_lines(old: str, new: str) -> bool:
+    """Return whether an earlier text has a line that `fetch` does not write."""
+    before, after = (
+        {_VARYING.sub("", line.strip()).replace("?network=", "") for line in text.splitlines()}
+        for text in (old, new)
     )
-    write_card(folder, card)
-    add_registration(folder, registration, is_published=True, is_generated=provenance.header.micro_batch > 0)
-    return tuple(derived | authored), missing
+    return not all(_OCCASIONAL.fullmatch(line) for line in before - after - {""})
+
+
+def _copies_of(card: Path) -> Iterator[Path]:
+    return (card.with_name(f"{card.stem}-earlier-{number}{card.suffix}") for number in count(1))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -19,21 +20,25 @@ from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.link import BatchLink
 from ....media.dataset.people import PERSON, PERSON_ID
+from ....media.dataset.registration_file import read_registration
+from ....media.dataset.table import read_metadata
 from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
-from ..auditing.data_set.batch_download import portable_evidence, read_registered_batch, read_with_other_parts
+from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
 from ..auditing.data_set.batch_proofs import ProofReader
+from ..auditing.data_set.fetched_texts import FetchedTexts, fetched_texts, registration_of
 from ..auditing.data_set.label_comparison import ChainLabels
 from ..auditing.data_set.member_audit import is_proven_gone
 from ..auditing.image.audit import audit_hash
 from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
+from ..base.links import batch_link
 from .authors_labels import AuthorsLabels, gather_labels
-from .data_set_files import claim_folder, registration_of, write_data_set
+from .data_set_files import claim_folder, save_texts
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
@@ -105,7 +110,8 @@ async def fetch_batch(
     batch = await read(client, batch_id, trusted=trusted, keeper=keeper)
     _check_available(batch)
     folder = await in_thread(default_folder, batch) if folder is None else Path(folder)
-    return await _fill(folder, batch, client, keeper, count=count, on_progress=on_progress)
+    link = str(await batch_link(client, batch.id))
+    return await _fill(folder, batch, client, keeper, link=link, count=count, on_progress=on_progress)
 
 
 def restore_batch(
@@ -121,7 +127,7 @@ def restore_batch(
     """Generate a public batch of portraits again from its proof file, as a data set, without a node.
 
     Images that the file lists as withdrawn or erased are left out. It knows nothing of later withdrawals. The
-    arguments are those of `NodeClient.fetch` and `verify_proof`.
+    arguments are those of `NodeClient.fetch` and `verify_proof`. `proof` may also be an archive that holds the file.
 
     Raises:
         UsageError: the file is malformed.
@@ -130,7 +136,7 @@ def restore_batch(
     """
     trust = NodeAndNetwork.offline(network, data_dir)
     reader = ProofReader(trust=trust, headers=headers)
-    batch = reader.read_one(proof)
+    batch = reader.read_only_batch(proof)
     _check_available(batch, is_offline=True)
     try:
         for part in batch.parts:
@@ -142,7 +148,20 @@ def restore_batch(
         ) from error
     folder = default_folder(batch) if folder is None else Path(folder)
     batch = _with_known_withdrawals(batch, folder, reader)
-    return run_offline(_fill(folder, batch, None, trust.keeper, count=count, on_progress=on_progress))
+    link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
+    return run_offline(
+        _fill(folder, batch, None, trust.keeper, link=link, count=count, on_progress=on_progress)
+    )
+
+
+def _link_in(batch: RegisteredBatch, folders: Sequence[Path]) -> str | None:
+    """Return the batch's link from the first of these folders that names it."""
+    for folder in folders:
+        with suppress(FileRejected, OSError):
+            named = read_registration(folder)
+            if named is not None and (link := registration_of(batch, named.link).link):
+                return link
+    return None
 
 
 def _with_known_withdrawals(batch: RegisteredBatch, folder: Path, reader: ProofReader) -> RegisteredBatch:
@@ -168,6 +187,7 @@ async def _fill(
     client: NodeApi | None,
     keeper: TrustStore | None,
     *,
+    link: str | None,
     count: int | None,
     on_progress: Progress,
 ) -> FetchedBatch:
@@ -177,7 +197,7 @@ async def _fill(
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
     try:
-        await in_thread(claim_folder, folder, registration_of(batch))
+        await in_thread(claim_folder, folder, registration_of(batch, link))
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
@@ -192,14 +212,25 @@ async def _fill(
             else:
                 await _confirm_gone(client, gone[stem], keeper)
                 await in_thread(files.remove, gone[stem])
-        evidence = batch.evidence if client is None else await portable_evidence(client, batch)
-        await in_thread(lambda: write_file(folder / PROOF_FILE, evidence.encode()))
+        saved = await _save_proof(folder, batch, client)
         obstacles = await gather_images(client, wanted, files)
-        labels = await in_thread(write_data_set, folder, batch, wanted, files.saved, authors.labels)
+        rows = await in_thread(lambda: list(read_metadata(folder)))
+        texts = await in_thread(
+            lambda: fetched_texts(saved, files.saved, link, published=authors.labels, earlier_rows=rows)
+        )
+        kept = await in_thread(save_texts, folder, texts.files)
     except FileRejected as error:
         raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
-    found = _result(folder, batch, files, wanted=wanted, gone=gone, labels=labels, obstacles=obstacles)
-    return replace(_with_outcome(found, authors), awaits_checkpoint=not evidence.is_final)
+    found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
+    found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
+    return _with_outcome(found, authors)
+
+
+async def _save_proof(folder: Path, batch: RegisteredBatch, client: NodeApi | None) -> RegisteredBatch:
+    """Write the folder's proof file, and return the batch as that file shows it."""
+    saved = batch if client is None else await portable_batch(client, batch)
+    await in_thread(lambda: write_file(folder / PROOF_FILE, saved.evidence.encode()))
+    return saved
 
 
 def _with_outcome(found: FetchedBatch, authors: AuthorsLabels) -> FetchedBatch:
@@ -239,10 +270,10 @@ def _result(
     *,
     wanted: Sequence[BatchMember],
     gone: Mapping[str, BatchMember],
-    labels: tuple[tuple[str, ...], tuple[str, ...]],
+    texts: FetchedTexts,
     obstacles: Sequence[str],
 ) -> FetchedBatch:
-    registration, (derived, missing_labels) = registration_of(batch), labels
+    registration = registration_of(batch)
     model, missing = batch.provenance.model, [image.stem for image in files.lacking(wanted)]
     forged = {stem: WRONG_FILE for stem in missing if stem in files.rejected}
     return FetchedBatch(
@@ -266,8 +297,8 @@ def _result(
         erased=tuple(stem for stem, image in gone.items() if not image.is_withdrawn),
         missing=tuple(stem for stem in missing if stem not in forged),
         failed=dict(sorted((files.failed | forged).items())),
-        labels=derived,
-        missing_labels=missing_labels,
+        labels=texts.labels,
+        missing_labels=texts.missing_labels,
         warnings=tuple(_warnings(batch, files, obstacles)),
         not_requested=len(batch) - len(gone) - len(wanted),
     )

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
+from ..auditing.data_set.fetched_texts import registration_of
 from ..base.hash_parsing import SHORT_ID_DIGITS
 from ..base.title_folders import folder_of_title, words_of_title
-from .data_set_files import holds_fetched, registration_of
+from .data_set_files import holds_fetched
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import RegisteredBatch

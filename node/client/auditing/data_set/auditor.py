@@ -134,7 +134,9 @@ class Auditor:
     def _read_proofs(self, data_set: DataSet) -> list[RegisteredBatch]:
         if self.trust.client is not None:
             return []
-        return ProofReader(trust=self.trust, given=self.proofs, headers=self.headers).read(data_set)
+        return ProofReader(
+            trust=self.trust, given=self.proofs, headers=self.headers, on_proof=self.listener.proof
+        ).read(data_set)
 
     async def _find_batches(
         self, data_set: DataSet, proofs: Sequence[RegisteredBatch]

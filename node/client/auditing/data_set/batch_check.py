@@ -26,7 +26,9 @@ from ..image.bulk_audit import Audited, ImageProblem
 from ..image.bulk_inputs import AuditInput
 from ..image.regeneration_result import overruled
 from ..image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
+from .batch_proofs import ProofReader
 from .claimed_batch import is_misnamed
+from .exact_folder import why_not_exact
 from .file_matching import BatchMatcher, Match, Stray, moved
 from .image_stream import from_thread, with_audits
 from .member_audit import is_proven_gone, member_audit, own_claim
@@ -84,6 +86,7 @@ class _BatchCheck:
         self._files = files
         self._counts: Counter[str] = Counter()
         self._tally = RegenerationTally()
+        self._not_bare: list[str] = []
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
 
     async def run(self) -> BatchAudit:
@@ -124,17 +127,22 @@ class _BatchCheck:
     def _with_files(self, found: BatchAudit, files: BatchMatcher) -> BatchAudit:
         contents = files.contents
         card = check_card(contents, [registered_terms(part.provenance) for part in self._batch.parts])
-        return replace(
+        labels, not_checked = files.check_labels(), contents.unchecked_files(card.loaded_anyway)
+        found = replace(
             found,
             folder=contents.path,
-            labels=files.check_labels(),
+            labels=labels,
             card=card,
             hidden=contents.hidden,
             charts=tuple(contents.charts),
-            not_checked=contents.unchecked_files(card.loaded_anyway),
+            not_checked=not_checked,
             further_data=self._tally.further_data | files.further_data,
             is_misnamed=is_misnamed(contents, self._batch),
         )
+        proofs = ProofReader(trust=self._trust, headers=self._auditor.headers)
+        reason = why_not_exact(found, contents, self._not_bare, proofs)
+        others = () if reason is None else contents.uncompared_files(labels.tables, not_checked)
+        return replace(found, why_not_exact=reason, not_compared=others)
 
     def _present(self) -> Iterator[_Job]:
         # Drawn from the files that are there, or an author could thin the sample out with withdrawn records.
@@ -226,6 +234,8 @@ class _BatchCheck:
         )
         self._counts["moved" if is_moved else "present"] += 1
         self._tally.add(name, found)
+        if match is not None and not match.image.is_bare_png:
+            self._not_bare.append(name)
         applies = {
             ImageProblem.NOT_REPRODUCED: found.regenerated is False,
             ImageProblem.UNPROVEN: found.error is not None,

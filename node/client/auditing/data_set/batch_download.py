@@ -114,10 +114,10 @@ async def read_with_other_parts(
     return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
 
 
-async def portable_evidence(client: NodeApi, batch: RegisteredBatch) -> BatchEvidence:
-    """Return evidence of a verified batch that leads to a checkpoint, so that others need only the genesis file.
+async def portable_batch(client: NodeApi, batch: RegisteredBatch) -> RegisteredBatch:
+    """Return a verified batch with evidence that leads to a checkpoint, so that others need only the genesis file.
 
-    Return the batch's own evidence if no checkpoint covers the batch and its present status yet.
+    Return `batch` itself if no checkpoint covers the batch and its present status yet.
     """
     parts = []
     with suppress(NotFoundError, ValueError, ConsensusError):
@@ -130,8 +130,8 @@ async def portable_evidence(client: NodeApi, batch: RegisteredBatch) -> BatchEvi
         own = TrustAnchors(network_id=batch.provenance.network_id)
         linked = await in_thread(verify_batch, BatchEvidence(parts=tuple(parts)), own)
         if linked.evidence.is_final and list(map(_status, linked.parts)) == list(map(_status, batch.parts)):
-            return linked.evidence
-    return batch.evidence
+            return linked
+    return batch
 
 
 def _status(part: BatchPart) -> tuple[bytes, Result, frozenset[int]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
 from .....consensus.audit.judgement import TrustAnchors
 from .....consensus.base.errors import ConsensusError, DecodeError
+from .....media.dataset.forms import holds_many
+from .....media.dataset.reader import open_data_set
 from .....media.files.file_sources import read_path
 from ...base.errors import CheckFailedError, UsageError
 from ...batch.batch_rejection import BatchRejected
@@ -17,7 +19,7 @@ from ..image.bulk_audit import ImageProblem
 from ..image.proof_files import NoProof, Proof
 from ..image.registration_evidence import genesis_of
 from ..trust.header_chain import read_headers
-from .batch_download import portable_evidence
+from .batch_download import portable_batch
 from .claimed_batch import is_fetched_part, named_in, packed_records, records_in
 from .results import BatchAudit, DataSetAudit
 
@@ -38,6 +40,8 @@ class ProofReader:
     given: Sequence[Path | bytes] = ()
     """The files that the user named, or their bytes."""
     headers: Path | None = None
+    on_proof: Callable[[RegisteredBatch, str], object] = lambda _batch, _name: None
+    """Called with each verified batch, and the name of its file."""
 
     def read(self, data_set: DataSet) -> list[RegisteredBatch]:
         """Return the batches of the given proofs or, if there are none, of those inside a data set.
@@ -62,6 +66,16 @@ class ProofReader:
             return self._verify("proof", proof)
         return self._verify(str(proof), read_path(str(proof), MAX_BATCH_PROOF_BYTES, BatchRejected))
 
+    def read_only_batch(self, proof: Path | bytes) -> RegisteredBatch:
+        """Return the batch of a proof file, or of the proofs in an archive, with the errors of `read`."""
+        if isinstance(proof, bytes) or not holds_many(Path(proof)):
+            return self.read_one(proof)
+        with open_data_set(Path(proof), error=BatchRejected) as data_set:
+            first, *others = self.read(data_set)
+        if others:
+            raise UsageError(f"{proof} holds the proofs of several batches", advice="unpack it, and name one")
+        return first
+
     def _verify(self, name: str, data: bytes) -> RegisteredBatch:
         try:
             evidence = BatchEvidence.decode(data)
@@ -81,6 +95,7 @@ class ProofReader:
             raise CheckFailedError(f"{name} is not valid: {error.message}") from error
         if keeper is not None:
             keeper.remember(batch.seen)
+        self.on_proof(batch, name)
         return batch
 
 
@@ -127,5 +142,5 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
         raise NoProof(
             "the node's list of withdrawn and erased images is wrong or was changed meanwhile; try again"
         )
-    evidence = await portable_evidence(client, batches[0])
+    evidence = (await portable_batch(client, batches[0])).evidence
     return Proof(content=evidence.encode(), awaits_checkpoint=not evidence.is_final)

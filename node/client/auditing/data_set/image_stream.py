@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from .....media.errors import FileRejected
+from .....media.pixels.png_batch_decoder import is_bare
 from .....media.pixels.png_batch_hashing import hash_png_batch
 from .....media.verdict.examine_image import hash_image
 from ...base.asyncio_bridge import in_thread
@@ -66,16 +67,18 @@ def _decode(prefix: str, group: Sequence[tuple[Entry, bytes | UsageError | None]
     for position, (entry, data) in enumerate(group):
         if not isinstance(data, bytes):
             yield DecodedEntry(entry=entry, error=data)
-        elif position in plain:
-            pixels, look = plain[position]
-            yield DecodedEntry(
-                entry=entry, image=hash_image(data, prefix + entry.name, pixels, look=look, note=None)
-            )
+            continue
+        try:
+            if position in plain:
+                pixels, look = plain[position]
+                image = hash_image(data, prefix + entry.name, pixels, look=look, note=None)
+            else:
+                image = read_image(data, prefix + entry.name)
+        except UsageError as error:
+            yield DecodedEntry(entry=entry, error=error)
         else:
-            try:
-                yield DecodedEntry(entry=entry, image=read_image(data, prefix + entry.name))
-            except UsageError as error:
-                yield DecodedEntry(entry=entry, error=UsageError(error.message))
+            is_bare_png = is_bare(data, is_decoded=position in plain)
+            yield DecodedEntry(entry=entry, image=replace(image, is_bare_png=is_bare_png))
 
 
 async def from_thread(items: Iterator[ItemT]) -> AsyncGenerator[ItemT, None]:

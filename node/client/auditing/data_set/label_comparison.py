@@ -56,6 +56,8 @@ class LabelCheck:
     """Whether a batch folder has no table, although the batch has registered labels."""
     not_compared: tuple[str, ...] = ()
     """The tables of which some or all rows could not be tied to an image."""
+    tables: tuple[str, ...] = ()
+    """The tables in which labels were compared. `*.json` stands for the JSON files beside the images."""
 
 
 class PartLabels:
@@ -116,6 +118,8 @@ class Fit:
     checked: frozenset[str]
     obstacles: tuple[tuple[LabelTable, str], ...]
     """A sentence on each table that has registered labels which could not be compared."""
+    tables: frozenset[str] = frozenset()
+    """The tables in which labels were compared."""
 
 
 class LabelComparison:
@@ -130,6 +134,7 @@ class LabelComparison:
         self._asking = asyncio.Lock()
         self._columns = {name: None for table in contents.tables.tables for name in table.columns}
         self._checked: set[str] = set()
+        self._tables: set[str] = set()
         self.changed: dict[str, str] = {}
         self.has_rows = False
 
@@ -201,12 +206,16 @@ class LabelComparison:
             differences="; ".join(dict.fromkeys(differences)),
             checked=frozenset(checked),
             obstacles=tuple(obstacles),
+            tables=frozenset(
+                row.table.shown_name for row in rows if not checked.isdisjoint(row.table.columns)
+            ),
         )
 
     def note(self, name: str, rows: Sequence[LabelRow], fit: Fit) -> None:
         """Count the result of `compare` for the image `name`."""
         self.has_rows |= bool(rows)
         self._checked |= fit.checked
+        self._tables |= fit.tables
         for row in rows:
             self._columns |= row.table.columns
         if fit.differences:
@@ -226,6 +235,7 @@ class LabelComparison:
             problems=(*problems, *leading_out, *_describe(self.changed)),
             is_missing=is_missing,
             not_compared=tuple(sorted({*not_compared, *tables.unusable})),
+            tables=tuple(sorted(self._tables)),
         )
 
     def _published_labels(

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import RegisteredBatch
     from .....media.dataset.reader import Contents
     from ..image.bulk_audit import Audited
     from .results import BatchAudit
@@ -24,6 +25,9 @@ class AuditListener:
     ) -> None:
         self._on_image = on_image
         self.on_progress = on_progress
+
+    def proof(self, batch: RegisteredBatch, name: str) -> None:
+        """Note that the file `name` is a valid proof of `batch`."""
 
     def start(self, contents: Contents, *, is_plain: bool) -> None:
         """Note that the following images are those of `contents`, which may be a plain folder of image files."""

@@ -118,6 +118,7 @@ class LooseCheck:
             labels=labels,
             card=card,
             not_checked=contents.unchecked_files(unchecked),
+            not_compared=contents.uncompared_files(labels.tables, contents.unchecked_files(unchecked)),
             further_data=self._tally.further_data,
             shares=shares,
             unnamed_parts=unnamed,

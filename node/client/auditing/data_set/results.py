@@ -108,6 +108,15 @@ class BatchAudit:
     """False if the proofs of single images contradict the node's list of withdrawn and erased images."""
     source: BatchSource | None = None
     """The `node` and `network` that a link, an id or an earlier fetch led to. None means the client's own."""
+    not_compared: tuple[str, ...] = ()
+    """The further files that are allowed, but were compared with nothing, such as notes. An exact folder has none."""
+    why_not_exact: str | None = "no files were compared"
+    """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether the folder holds only what `fetch` writes, and every image is proven. It then holds no photograph."""
+        return self.why_not_exact is None
 
     @property
     def network_from_link(self) -> bool:
@@ -216,6 +225,8 @@ class LooseAudit:
     unnamed_parts: int
     """How many further batches or parts there are, which were too many or could not be read."""
     exit_code: ExitCode
+    not_compared: tuple[str, ...] = ()
+    """The further files that are allowed, but were compared with nothing, such as notes."""
     is_plain: bool = False
     """Whether there are only image files, without tables of labels and without shards."""
 
@@ -245,10 +256,15 @@ class DataSetAudit:
 
     @property
     def is_proven(self) -> bool:
-        """Whether the audit passed, and every image is proven to be no photograph. It says nothing of `not_checked`."""
+        """Whether the audit passed, and every image is proven to be no photograph. It says nothing of other files."""
         results = [found.is_proven for found in self.batches]
         results += [self.loose.is_proven] if self.loose is not None and self.loose.images else []
         return self.exit_code is ExitCode.OK and bool(results) and all(results)
+
+    @property
+    def is_exact(self) -> bool:
+        """Whether the data set is one folder that holds only what `fetch` writes, and so no photograph."""
+        return self.loose is None and len(self.batches) == 1 and self.batches[0].is_exact
 
     @property
     def not_checked(self) -> tuple[Path, ...]:

@@ -1,0 +1,91 @@
+"""Builds the commands that `audit` and `verify` suggest, with the user's own options, so that they work as they stand."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from dataclasses import dataclass, field
+from itertools import chain, count
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ...media.dataset.link import BatchLink
+from ...node.client.base.node_url import base_url, without_credentials
+from ..common.options import is_typed
+from ..common.trusted_network import is_api_named
+
+if TYPE_CHECKING:
+    from ...consensus.audit.batch_evidence import RegisteredBatch
+    from ...node.client.auditing.image.bulk_audit import Audited
+    from ...node.client.auditing.trust.fetched_batches import BatchSource
+    from ...node.settings.data_dir import DataDir
+
+
+@dataclass(slots=True, kw_only=True)
+class NextCommands:
+    """The options of the running command, and what it has learned about the audited batches."""
+
+    api: str | None
+    """None for `verify`."""
+    trust_network: str | None
+    data_dir: DataDir
+    _proofs: dict[bytes, tuple[int, str]] = field(default_factory=dict)
+    _suggested: set[str] = field(default_factory=set)
+    _marked: set[bytes] = field(default_factory=set)
+
+    def note_proof(self, batch: RegisteredBatch, name: str) -> None:
+        """Remember the proof file of a batch that knows of the most withdrawals."""
+        known = (sum(len(part.withdrawn | part.erased) for part in batch.parts), name)
+        self._proofs[batch.id] = max(self._proofs.get(batch.id, known), known)
+
+    def note_image(self, item: Audited) -> None:
+        """Remember the batches whose registered files hold more than pixels."""
+        image = None if item.audit is None else item.audit.image
+        if item.audit is not None and image is not None and not image.is_bare_png:
+            stories = (claim.story for claim in item.audit.claims if claim.story is not None)
+            self._marked.update(story.batch for story in stories if story.record.file_hash == image.file_hash)
+
+    def fetch_exact(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> str | None:
+        """Return the command that writes an exact folder of the batch in `path`, or None if none can."""
+        from ...consensus.withhold_or_erase_requests import Publication
+        from ...node.client.auditing.data_set.label_comparison import ChainLabels
+
+        if any(
+            part.provenance.publication is not Publication.PUBLISHED or not part.seed for part in batch.parts
+        ):
+            return None
+        name = f"{path.resolve().name.partition('.')[0] or 'faces'}-exact"
+        out, options = ["--out", self._unused(name)], self._options(source)
+        if self.api is None:
+            proof = Path(self._proofs[batch.id][1])
+            file = next(item for item in (proof, *proof.parents) if item.exists())  # it may be in an archive
+            return _command("fetch", "--from", str(file), *out, *options)
+        node = without_credentials(base_url(self.api) if source is None else source.node)
+        link = str(BatchLink(node=node, batch=batch.id, network=batch.provenance.network_id))
+        api = ["--api", node] if is_api_named(self.api) else []
+        is_marked = any(part.id in self._marked for part in batch.parts)
+        if not is_marked and ChainLabels(batch).published is None:
+            return _command("fetch", link, *out, *api, *options)
+        # A node would send the marked files and the published labels again. The proof file gives neither.
+        proof_file = self._unused(name, ".fcproof")
+        save = _command("audit", link, "--no-regenerate", "--proof", proof_file, *api, *options)
+        return f"{save}; {_command('fetch', '--from', proof_file, *out, *options)}"
+
+    def _options(self, source: BatchSource | None = None) -> list[str]:
+        network = self.trust_network
+        if network is None and source is not None and source.network and not source.is_from_link:
+            network = source.network.hex()
+        options = [] if network is None else ["--trust-network", network]
+        return [*options, "--data-dir", str(self.data_dir.root)] if is_typed("data_dir") else options
+
+    def _unused(self, name: str, suffix: str = "") -> str:
+        """Return a name that nothing in the current folder has, and that no earlier suggestion uses."""
+        name = name.lstrip("-")
+        names = chain([name + suffix], (f"{name}-{number}{suffix}" for number in count(2)))
+        found = next(item for item in names if not os.path.lexists(item) and item not in self._suggested)
+        self._suggested.add(found)
+        return found
+
+
+def _command(*words: str) -> str:
+    return shlex.join(["facechain", *words])
