@@ -84,13 +84,13 @@ class AuditFile:
         file = next((item for item in (path, *path.parents) if os.path.isfile(item)), None)  # noqa: PTH113 - never raises
         return file is not None and max(file.stat().st_ctime_ns, file.stat().st_mtime_ns) > self._written_ns
 
-    def settle(self, prefix: str, *, only_faults: bool) -> None:
-        """Cancel the lines on the files below `prefix` that this run has not met, once it has met all that are there."""
+    def settle(self, prefix: str) -> None:
+        """Cancel the faults of the files below `prefix` that this run has not met, once it has met all that are there."""
         starts = (cell(prefix), printable_name(prefix))
         for subject, row in list(self._rows.items()):
             is_below = f"{subject}/".startswith(starts)
             is_stale = is_below and subject not in self._met and row.result != GONE
-            if is_stale and (row.exit_code or not only_faults):
+            if is_stale and row.exit_code:
                 columns = (self._earlier.columns or COLUMNS) if self._is_csv else None
                 self._write_line(gone_line(subject, columns=columns, delimiter=self._earlier.delimiter))
                 self._rows[subject] = ResultRow(subject=subject, result=GONE, exit_code=0)

@@ -20,6 +20,7 @@ from .data_set_statements import (
     EXACT,
     HASHES_PROVEN,
     ONLY_FROM_LINK,
+    cause_rows,
     completeness,
     fault_rows,
     files_json,
@@ -141,7 +142,11 @@ def _statements(found: BatchAudit) -> Iterator[str]:
     )
     if found.moved:
         yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
-    if found.problems and found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}:
+    if (
+        found.problems
+        and not found.causes
+        and found.problems.keys() <= {ImageProblem.MISSING, ImageProblem.MISPLACED}
+    ):
         yield "If you took a part of the batch or moved its images yourself, pass --subset."
 
 
@@ -159,6 +164,7 @@ def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
         if not is_said and problem is not ImageProblem.RELABELLED:
             rest = " (--out lists all)" if len(names) > SHOWN_MAX else ""
             yield problem.value.replace("-", " "), names_text(names) + rest
+    yield from cause_rows(found.causes)
     yield from fault_rows(found.labels, found.card)
 
 

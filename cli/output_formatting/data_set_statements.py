@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
@@ -84,6 +84,16 @@ def fault_rows(labels: LabelCheck | None, card: CardCheck | None) -> Iterator[tu
         yield "changed card", printable_name(text)
 
 
+def cause_rows(causes: Mapping[str, str]) -> Iterator[tuple[str, object]]:
+    """Yield a row for each cause, with the files that have it."""
+    files: dict[str, list[str]] = {}
+    for name, cause in causes.items():
+        files.setdefault(cause, []).append(name)
+    for cause, names in list(files.items())[:SHOWN_MAX]:
+        others = f" and {len(names) - 1:,} more" if len(names) > 1 else ""
+        yield "cause", printable_name(f"{names[0]}{others}: {cause}")
+
+
 def labels_text(labels: LabelCheck) -> str:
     """Say which columns and tables were compared, and which were not."""
     columns = {
@@ -114,6 +124,7 @@ def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
         "card": None if card is None else {"problems": card.problems, "changed_terms": card.changed_terms},
         "not_checked": found.not_checked,
         "not_compared": found.not_compared,
+        "causes": dict(found.causes),
         "further_data": dict(found.further_data),
     }
 

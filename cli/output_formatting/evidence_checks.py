@@ -37,6 +37,7 @@ def other_image_lines(verdict: Verdict, *, is_brief: bool) -> list[str]:
     return [
         "FAILED: This is not the image that the proof is about.",
         "Its pixels differ: it is another image, or a changed copy. `facechain detect` looks for changed copies.",
+        "A copy in JPEG and the preview image on a web page are such copies, so use the original file.",
         *(() if is_brief else ("", *verdict_lines(verdict))),
     ]
 

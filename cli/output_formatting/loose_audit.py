@@ -12,6 +12,7 @@ from ...node.client.base.errors import ExitCode
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows
 from .data_set_statements import (
+    cause_rows,
     completeness,
     fault_rows,
     files_json,
@@ -118,6 +119,7 @@ def _problem_rows(found: LooseAudit) -> Iterator[tuple[str, object]]:
                 result.replace("-", " "),
                 names_text(names) + (" (--out lists all)" if len(names) > SHOWN_MAX else ""),
             )
+    yield from cause_rows(found.causes)
     yield from fault_rows(found.labels, found.card)
 
 

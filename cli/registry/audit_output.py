@@ -114,6 +114,7 @@ class AuditOutput(AuditListener):
 
     def start(self, contents: Contents, *, is_plain: bool) -> None:
         from ...node.client.auditing.data_set.exact_folder import why_other_entries
+        from ..output_formatting.data_set_statements import cause_rows
 
         if is_plain and self.refuses_plain_folder is not None:
             raise self.refuses_plain_folder
@@ -121,6 +122,8 @@ class AuditOutput(AuditListener):
         self._not_checked = () if is_plain else contents.unchecked_files(())
         if is_plain:
             say_left_out(contents.left_out())
+            for _, cause in cause_rows(contents.remarks()):
+                say(f"note: {cause}")
         elif self._as_json and self.file is None and why_other_entries(contents) is None:
             self._held = SpooledTemporaryFile(_HELD_IN_MEMORY_BYTES, "w+", encoding="utf-8")  # noqa: SIM115 - see `release`
 
@@ -182,7 +185,7 @@ class AuditOutput(AuditListener):
             self._suggest_fetch(found.batch, found.source, found.folder)
 
     def end_data_set(self, found: DataSetAudit) -> None:
-        """Print the report on a data set's loose images, and cancel the saved lines on files that are gone."""
+        """Print the report on a data set's loose images, and cancel the saved faults of files that are gone."""
         from ..output_formatting.loose_audit import loose_json, loose_lines
 
         self._codes.add(found.exit_code)
@@ -194,7 +197,7 @@ class AuditOutput(AuditListener):
             for share in found.loose.shares if found.loose.is_proven else ():
                 self._suggest_fetch(share.batch, None, found.path)
         if self.file is not None:
-            self.file.settle(f"{found.path}/", only_faults=found.loose is not None and found.loose.is_plain)
+            self.file.settle(f"{found.path}/")
 
     def _suggest_fetch(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> None:
         if (command := self._commands.fetch_exact(batch, source, path)) is not None:

@@ -2,6 +2,9 @@
 
 `datasets` takes its files from the patterns under `configs` in the card's header, which `.huggingface.yaml` can
 replace. Without patterns, it chooses among all visible files by their names. A Croissant file is checked likewise.
+
+These checks catch common mistakes. They can never be complete, so nothing is proven by them, and they get no further
+rules. Only an exact folder is proven as a whole.
 """
 
 from __future__ import annotations
@@ -73,12 +76,15 @@ class CardCheck:
     changed_terms: str | None = None
     """A sentence on the licence in the card's header, if it is not the one that follows from the registration."""
     loaded_anyway: tuple[str, ...] = ()
-    """The text files that `datasets` might load instead of the images, because no card tells it what to load."""
+    """The text files that `datasets` might load instead of the images, because no card tells it what to load.
+
+    A card whose header is not YAML is among them.
+    """
 
 
 @dataclass(slots=True, kw_only=True)
 class Listing:
-    """The files that a loader can find, which are the outermost ones, by what an audit knows about them."""
+    """The files of a data set, sorted by what the audit found in them. An archive counts as one file."""
 
     names: set[str] = field(default_factory=set)
     images: set[str] = field(default_factory=set)
@@ -105,7 +111,9 @@ class Listing:
         self.names |= paths(*contents.names, *contents.not_checked) - {
             prefix + name for name in contents.litter
         }
-        self.images |= paths(*contents.images, *contents.hidden_images, *contents.columnar) - unknown
+        self.images |= (
+            paths(*contents.images, *contents.hidden_images, *contents.columnar, *contents.damaged) - unknown
+        )
         self.tables |= {prefix + table.name for table in contents.tables.tables} - unknown
         self.texts |= {prefix + name for name in contents.texts} & self.names - unknown
         self.own |= {prefix + name for name in (*contents.own_files, *_OWN_TEXTS)} - unknown
@@ -127,11 +135,14 @@ def check_card(
         listing: the files of the batch folders among these contents, into which the card can lead too.
     """
     header: dict[Any, Any] = {}
+    malformed: list[str] = []
     listing = listing or Listing()
     listing.add(contents)
     try:
         for name in (layout.CARD_FILE, layout.SETTINGS_FILE):
-            header |= _read_settings(contents, name)
+            settings = _read_settings(contents, name)
+            header |= settings or {}
+            malformed += [name] if settings is None else []
         has_features = "dataset_info" in header or _OLD_FEATURES_FILE in contents.names
         files = _Files(contents, listing, has_features=has_features)
         configs = [dict(config) for config in header.get("configs") or ()]
@@ -152,10 +163,11 @@ def check_card(
         layout.CARD_FILE in contents.names
         and not contents.read(layout.CARD_FILE, CARD_BYTES_MAX)[:1].isascii()
     )
+    texts = () if is_guided and not has_mark else files.loaded_texts(has_header=not has_mark)
     return CardCheck(
         problems=problems,
         changed_terms=_changed_terms(header, terms),
-        loaded_anyway=() if is_guided and not has_mark else files.loaded_texts(has_header=not has_mark),
+        loaded_anyway=(*malformed, *texts),
     )
 
 
@@ -172,7 +184,8 @@ def _declared_features(contents: Contents, sections: list[Any]) -> Iterator[Any]
         yield from filter(None, (item.get("features") for item in items))
 
 
-def _read_settings(contents: Contents, name: str) -> dict[Any, Any]:
+def _read_settings(contents: Contents, name: str) -> dict[Any, Any] | None:
+    """Return the header of a card or the settings beside it. One that is not YAML leads nowhere, and gives None."""
     if name not in contents.names:
         return {}
     try:
@@ -194,6 +207,8 @@ def _read_settings(contents: Contents, name: str) -> dict[Any, Any]:
         ):
             raise ValueError(f"it has more than {_ALIASES_MAX} aliases")
         return dict(yaml.safe_load(text) or {})
+    except (yaml.scanner.ScannerError, yaml.parser.ParserError):
+        return None
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from error
 

@@ -9,6 +9,7 @@ from typing import Final
 from ..files.file_sources import HEAD_BYTES
 from ..files.image_finder import is_folder_or_archive
 from ..files.nested_archives import is_tar_file
+from ..files.unreadable_forms import why_unreadable
 
 PARQUET_START: Final = b"PAR1"
 ARROW_FILE_START: Final = b"ARROW1"
@@ -16,8 +17,13 @@ _ARROW_STREAM_START: Final = b"\xff\xff\xff\xff"
 
 
 def holds_many(path: Path) -> bool:
-    """Return whether a path has one of the forms of a data set."""
-    return is_folder_or_archive(path) or is_tar_file(path) or is_columnar_file(path)
+    """Return whether a path has one of the forms of a data set, which may be one that cannot be read."""
+    return (
+        is_folder_or_archive(path)
+        or is_tar_file(path)
+        or is_columnar_file(path)
+        or bool(unreadable_form(path))
+    )
 
 
 def is_columnar(name: str, head: bytes) -> bool:
@@ -28,8 +34,18 @@ def is_columnar(name: str, head: bytes) -> bool:
 
 def is_columnar_file(path: Path) -> bool:
     """Return whether a path is a Parquet or Arrow file."""
+    return is_columnar(path.name, head_of(path))
+
+
+def unreadable_form(path: Path) -> str | None:
+    """Return why a file that stands for a data set cannot be read, such as an archive of another kind. Else None."""
+    return None if is_tar_file(path) else why_unreadable(head_of(path))
+
+
+def head_of(path: Path) -> bytes:
+    """Return the first bytes of a regular file, or none."""
     with suppress(OSError):
         if path.is_file():
             with path.open("rb") as file:
-                return is_columnar(path.name, file.read(HEAD_BYTES))
-    return False
+                return file.read(HEAD_BYTES)
+    return b""

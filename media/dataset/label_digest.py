@@ -93,11 +93,6 @@ def without_digest(details: Iterable[tuple[str, str]]) -> tuple[tuple[str, str],
     return tuple(item for item in details if item[0] not in omitted)
 
 
-def is_same_label(stated: object, registered: object) -> bool:
-    """Return whether two values give a row the same hash. Raises TypeError if one is no value of JSON."""
-    return _canonical(_plain(stated)) == _canonical(_plain(registered))
-
-
 def _row_hash(stem: str, values: Iterable[object], salt: str) -> str:
     return sha256(_canonical([salt, stem, list(map(_plain, values))])).hex()
 

@@ -11,9 +11,10 @@ import io
 import json
 import posixpath
 import re
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from ..errors import FileRejected
@@ -37,6 +38,9 @@ FILE_COLUMNS: Final = (
 HEADING_LINES_MAX: Final = 10
 """How far down a CSV file its heading is looked for, since a title may come first."""
 
+SIDECARS: Final = "*.json"
+"""How an answer names all JSON files beside images."""
+
 LOADER_TABLES: Final = frozenset({"metadata.jsonl", "metadata.csv", "metadata.parquet"})
 """The tables that `datasets` reads together with image files."""
 _FILE_KEY: Final = re.compile(r"(.*_)?file_names?", re.DOTALL)
@@ -55,11 +59,15 @@ class LabelTable:
     """Whether every value is text, as in CSV, whatever it stands for."""
     is_sidecar: bool = False
     """Whether it is the JSON file beside an image."""
+    holds_images: bool = False
+    """Whether the images are in its rows."""
+    has_structures: bool = False
+    """Whether labels may also be the fields of a structure, as in Parquet and in the JSON file beside an image."""
 
     @property
     def shown_name(self) -> str:
         """Its name in an answer, where one pattern stands for all JSON files beside images."""
-        return "*.json" if self.is_sidecar else self.name
+        return SIDECARS if self.is_sidecar else self.name
 
     @property
     def is_loaded(self) -> bool:
@@ -74,20 +82,30 @@ class LabelRow:
     table: LabelTable
     content: str | Mapping[str, object]
 
-    @property
-    def values(self) -> Mapping[str, object]:
-        """The labels by their columns."""
-        values: Mapping[str, object] = (
-            json.loads(self.content) if isinstance(self.content, str) else self.content
-        )
-        return values
+    def labels(self, known: Container[str]) -> Mapping[str, object]:
+        """Return a value for each column of the table. The fields of a structure that is no `known` label are columns."""
+        content = json.loads(self.content) if isinstance(self.content, str) else self.content
+        values = {name: content.get(name) for name in self.table.columns}
+        if not self.table.has_structures:
+            return values
+        flat: dict[str, object] = {}
+        waiting = deque(values.items())
+        while waiting:
+            name, value = waiting.popleft()
+            if name in known or not (structures := list(_structures(value))):
+                flat.setdefault(name, value)
+            else:
+                waiting += (item for structure in structures for item in structure.items())
+        return flat
 
 
 class LabelTables:
     """The rows of a data set's tables, by the image files that they name."""
 
-    def __init__(self, images: Iterable[str], files: Container[str] = ()) -> None:
-        """`images` has the paths of the visible image files, and `files` those of all files."""
+    def __init__(self, images: Iterable[str], files: Container[str] = (), folder: Path | None = None) -> None:
+        """`images` has the paths of the visible image files, and `files` those of all files, which are in `folder`."""
+        roots = () if folder is None else (folder.absolute(), folder.resolve())
+        self._roots = {f"{root.as_posix()}/" for root in roots}
         self._files = files
         self._images = frozenset(images)
         self._by_base_name: dict[str, str | None] | None = None
@@ -122,34 +140,47 @@ class LabelTables:
         is_csv = name.lower().endswith((".csv", ".tsv"))
         self.add(LabelTable(name=name, is_text=is_csv), _csv_rows(data) if is_csv else _json_rows(name, data))
 
-    def add(self, table: LabelTable, rows: Iterable[tuple[Mapping[str, object], str | None]]) -> None:
-        """Add a table's rows, each with its JSON if that is at hand. Nothing of a malformed table is used."""
+    def add(self, table: LabelTable, rows: Iterable[tuple[Mapping[str, object] | None, str | None]]) -> None:
+        """Add a table's rows, each with its JSON if that is at hand. A malformed row does not hide the others."""
         found: list[tuple[str, LabelRow]] = []
         try:
             for number, (values, line) in enumerate(rows, 1):
-                column = next((name for name in FILE_COLUMNS if isinstance(values.get(name), str)), None)
+                if values is None:
+                    self.unusable.setdefault(table.name, str(line))
+                    continue
                 if table.is_loaded:
                     self.leading_out += ((table.name, path) for path in self._other_files(table, values))
+                column = next((name for name in FILE_COLUMNS if isinstance(values.get(name), str)), None)
                 if column is None:
-                    raise FileRejected(f"row {number} of {table.name} has no {FILE_NAME}")
+                    self.unusable.setdefault(table.name, f"row {number} of {table.name} has no {FILE_NAME}")
+                    continue
                 table.columns.update(dict.fromkeys(name for name in values if name != column))
                 found.append((str(values[column]), LabelRow(table, line or json.dumps(values, default=str))))
         except FileRejected as error:
             self.unusable[table.name] = error.message
-            return
-        self.tables.append(table)
+        if found or table.name not in self.unusable:
+            self.tables.append(table)
         for path, row in found:
-            if _place(table, path) in self._files and _place(table, path) not in self._images:
+            place = self._place(table, path)
+            if place in self._files and place not in self._images:
                 # The row is about a hidden or unknown file, and says nothing about an image of the same name.
                 self.leading_out += [(table.name, path)] if table.is_loaded else []
-                self._untied[_place(table, path)].append(row)
+                self._untied[place].append(row)
             elif (image := self._find(table, path) or self._by_name(path)) is None:
-                self._untied[_place(table, path)].append(row)
+                self._untied[place].append(row)
             else:
                 self._rows[image].append(row)
 
+    def _place(self, table: LabelTable, path: str) -> str:
+        """Return where a path in a table leads, relative to the data set. An absolute path may lead into it too."""
+        place = posixpath.normpath(posixpath.join(posixpath.dirname(table.name), path.replace("\\", "/")))
+        return next((place.removeprefix(root) for root in self._roots if place.startswith(root)), place)
+
+    def _leads_out(self, table: LabelTable, path: str) -> bool:
+        return "://" in path or "::" in path or LEADS_OUT.search(self._place(table, path)) is not None
+
     def _find(self, table: LabelTable, path: str) -> str | None:
-        places = (_place(table, path), posixpath.normpath(path.replace("\\", "/")))
+        places = (self._place(table, path), posixpath.normpath(path.replace("\\", "/")))
         return next((place for place in places if place in self._images), None)
 
     def _by_name(self, path: str) -> str | None:
@@ -169,7 +200,8 @@ class LabelTables:
             if isinstance(value, str | list) and "file_name" in name and _FILE_KEY.fullmatch(name):
                 for path in map(str, value if isinstance(value, list) else [value]):
                     is_own = is_row and name == FILE_NAME
-                    if _leads_out(table, path) or not (is_own or self._find(table, path)):
+                    is_other = self._place(table, path) in self._files and not self._find(table, path)
+                    if self._leads_out(table, path) or (is_other and not is_own):
                         yield path
             elif isinstance(value, dict | list):
                 for inner in _structures(value):
@@ -191,21 +223,8 @@ def read_sidecar(name: str, data: bytes) -> LabelRow:
         content = None
     if not isinstance(content, dict):
         raise FileRejected(f"{name} is not a JSON object")
-    inner = {
-        key: item for value in content.values() if isinstance(value, dict) for key, item in value.items()
-    }
-    values = inner | {key: value for key, value in content.items() if not isinstance(value, dict)}
-    columns = dict.fromkeys(column for column in values if column != FILE_NAME)
-    return LabelRow(LabelTable(name=name, columns=columns, is_sidecar=True), values)
-
-
-def _place(table: LabelTable, path: str) -> str:
-    """Return where a path in a table leads, relative to the data set."""
-    return posixpath.normpath(posixpath.join(posixpath.dirname(table.name), path.replace("\\", "/")))
-
-
-def _leads_out(table: LabelTable, path: str) -> bool:
-    return "://" in path or "::" in path or LEADS_OUT.search(_place(table, path)) is not None
+    columns = dict.fromkeys(column for column in content if column != FILE_NAME)
+    return LabelRow(LabelTable(name=name, columns=columns, is_sidecar=True, has_structures=True), content)
 
 
 def _structures(value: object) -> Iterator[Mapping[str, object]]:
@@ -224,7 +243,8 @@ def _decoded(name: str, data: bytes) -> str:
         raise FileRejected(f"{name} has the unreadable {unreadable_byte(error)}") from error
 
 
-def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object], str]]:
+def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object] | None, str]]:
+    """Yield each row with its line, or None with the reason why a line is no row."""
     for number, line in enumerate(_decoded(name, data).split("\n"), 1):
         if not line.strip():
             continue
@@ -232,9 +252,10 @@ def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object], s
             row = json.loads(line)
         except (ValueError, RecursionError):
             row = None
-        if not isinstance(row, dict):
-            raise FileRejected(f"line {number} of {name} is not a JSON object with a {FILE_NAME}")
-        yield row, line
+        if isinstance(row, dict):
+            yield row, line
+        else:
+            yield None, f"line {number} of {name} is not a JSON object with a {FILE_NAME}"
 
 
 def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:

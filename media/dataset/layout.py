@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -65,6 +65,8 @@ class BatchLocation:
     prefix: str
     """The folder's path with a final slash, or "" if it is the source itself."""
     is_produced: bool
+    is_certain: bool = field(default=True, compare=False)
+    """False if its only sign is a `batch.json` that is no JSON, which may as well be another program's."""
 
 
 def find_batches(source: Source) -> tuple[BatchLocation, ...]:
@@ -119,17 +121,17 @@ def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], by
             return b""
 
     is_registered = _OWN_FORMAT in content(REGISTRATION_FILE)
-    if has(prefix + BATCH_FILE) and (
-        is_registered or has(prefix + RECORDS_FILE) or not _is_other(content(BATCH_FILE))
-    ):
-        return BatchLocation(prefix=prefix, is_produced=True)
+    if has(prefix + BATCH_FILE):
+        is_certain = is_registered or has(prefix + RECORDS_FILE) or _OWN_FORMAT in content(BATCH_FILE)
+        if is_certain or not _is_json(content(BATCH_FILE)):
+            return BatchLocation(prefix=prefix, is_produced=True, is_certain=is_certain)
     return BatchLocation(prefix=prefix, is_produced=False) if is_registered else None
 
 
-def _is_other(description: bytes) -> bool:
-    """Return whether a file is intact JSON that another program wrote."""
+def _is_json(description: bytes) -> bool:
+    """Return whether a file starts with an intact value, as JSON and JSON Lines do."""
     try:
-        json.loads(description.decode("ascii", "ignore"))
+        json.JSONDecoder().raw_decode(description.decode("ascii", "ignore").lstrip())
     except (ValueError, RecursionError):
         return False
-    return _OWN_FORMAT not in description
+    return True

@@ -28,14 +28,23 @@ from ..files.image_finder import LeftOut
 from ..files.nested_archives import is_tar_file, open_everything
 from ..files.tar_archive import TAR_SUFFIXES
 from ..files.text_decoding import decode_text
+from ..files.unreadable_forms import POINTER, why_unreadable
 from ..files.zip_bomb_limits import NestingBudget
 from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from . import layout
 from .card import CARD_BYTES_MAX
 from .columnar_files import ColumnarFile, Row, describe_columnar, read_rows
 from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
-from .forms import is_columnar_file
-from .label_tables import TABLE_SUFFIXES, LabelRow, LabelTable, LabelTables, read_sidecar, sidecar_names
+from .forms import is_columnar_file, unreadable_form
+from .label_tables import (
+    SIDECARS,
+    TABLE_SUFFIXES,
+    LabelRow,
+    LabelTable,
+    LabelTables,
+    read_sidecar,
+    sidecar_names,
+)
 from .layout import IMAGES, BatchLocation, find_batches, outermost
 from .table import TABLE_BYTES_MAX
 
@@ -52,6 +61,7 @@ _OWN_TABLES: Final = (
         for name in (layout.CLUSTER_LABELS_FILE, layout.CLUSTER_DESCRIPTIONS_FILE)
     ),
 )
+_COLUMNAR_SUFFIXES: Final = (".parquet", ".arrow")
 _RECORD_SIZES: Final = {layout.RECORDS_FILE: RECORD_BYTES, layout.PERCEPTUAL_FILE: HASH_BYTES}
 
 
@@ -165,9 +175,12 @@ class Contents:
         return None
 
     def proof_files(self) -> list[str]:
-        """Return the names of the visible proof files of batches."""
+        """Return the names of the visible proof files of batches, and of pointers in their place."""
         names = (name for name in self.names if name.endswith(".fcproof") and not is_system_file(name))
-        return [name for name in names if is_batch_proof(self._head(name))]
+        heads = {name: self._head(name) for name in names}
+        return [
+            name for name, head in heads.items() if is_batch_proof(head) or why_unreadable(head) == POINTER
+        ]
 
     def visible_names(self) -> Iterator[str]:
         """Yield the names of the files that are not hidden."""
@@ -178,13 +191,25 @@ class Contents:
         others = {system_prefix_of(name) or name for name in (*self.not_checked, *further)}
         return (*sorted(others), *self.charts)
 
+    def cause_of(self, name: str, reason: object) -> str:
+        """Return an error or a remark about a file, without the file's path at its start."""
+        text = str(reason)
+        rest = text.removeprefix(self.subject_prefix + name)
+        return f"it{rest}" if rest.startswith(" ") else rest[2:] if rest.startswith(": ") else text
+
+    def remarks(self) -> dict[str, str]:
+        """Return why the visible files that are `not_checked` were not, as far as that is known."""
+        known = ((name, remark) for name, remark in self.not_checked.items() if remark)
+        return {name: self.cause_of(name, remark) for name, remark in known if not is_system_file(name)}
+
     def uncompared_files(self, tables: Collection[str], unchecked: Collection[str]) -> tuple[str, ...]:
         """Name the files that are neither images nor compared `tables`, apart from those that are named as `unchecked`."""
         known = {
             *self.images,
             *self.hidden_images,
             *self.columnar,
-            *self._sidecars,
+            *self.damaged,
+            *(self._sidecars if SIDECARS in tables else ()),
             *tables,
             *self.not_checked,
         }
@@ -219,6 +244,8 @@ class Contents:
                 (
                     self.charts if is_chart else self.hidden_images if is_system_file(name) else self.images
                 ).append(name)
+            elif kind in {FileKind.TEXT, FileKind.UNKNOWN} and (cause := why_unreadable(self._head(name))):
+                self._add_unreadable(name, cause)
             elif kind is FileKind.TEXT and self._is_inner_card(name):
                 self.not_checked[name] = "it tells a loader what to load from its subfolder"
             elif kind is not FileKind.UNKNOWN:
@@ -229,10 +256,24 @@ class Contents:
                 self.not_checked[name] = ""
         return columnar
 
+    def _add_unreadable(self, name: str, cause: str) -> None:
+        """A pointer in the place of a shard fails like a damaged shard. Any other such file is only named."""
+        is_shard = cause == POINTER and not is_system_file(name)
+        if is_shard and name.lower().endswith(TAR_SUFFIXES):
+            self.images.append(name)
+            self.unopened[name] = cause
+        elif is_shard and name.lower().endswith(_COLUMNAR_SUFFIXES):
+            self.damaged[name] = FileRejected(f"{self.subject_prefix}{name}: {cause}")
+        else:
+            self.not_checked[name] = cause
+
     def _read_tables(self, columnar: Sequence[str]) -> None:
-        self.tables = LabelTables(self.images, self.names)
+        self.tables = LabelTables(self.images, self.names, self.path)
         for name in columnar:
             self._open_columnar(name)
+        if self.images:  # a table beside image files is not what holds the images
+            self.not_checked |= {name: str(error) for name, error in self.damaged.items()}
+            self.damaged.clear()
         for name in (*self.texts, *self.not_checked):
             if name.lower().endswith(TABLE_SUFFIXES) and not (
                 is_system_file(name) or name.endswith(_OWN_TABLES)
@@ -241,6 +282,8 @@ class Contents:
                     self.tables.add_text(name, self.read(name, TABLE_BYTES_MAX))
                 except FileRejected as error:
                     self.tables.unusable[name] = error.message
+                if self.not_checked.get(name) == POINTER:
+                    self.tables.unusable[name] = f"{name}: {POINTER}"
 
     def _kind(self, name: str) -> FileKind:
         """An image's suffix is enough, and so is a failure to read, so that damage is reported and not skipped."""
@@ -300,19 +343,17 @@ class Contents:
                     self.columnar[name] = found
                     return
                 self.tables.add(
-                    LabelTable(name=name), ((row.labels, None) for row in read_rows(file, what, self._budget))
+                    LabelTable(name=name, has_structures=True),
+                    ((row.labels, None) for row in read_rows(file, what, self._budget)),
                 )
             if name in self.tables.unusable:
-                self.not_checked[name] = ""
+                self.not_checked[name] = self.tables.unusable[name]
         except MissingPackageError:
             if not self.images:
                 raise
             self.not_checked[name] = "reading it needs the extra 'parquet'"
         except FileRejected as error:
-            if self.images:
-                self.not_checked[name] = "it is damaged"
-            else:
-                self.damaged[name] = error
+            self.damaged[name] = error
 
     def entries(self) -> Iterator[Entry]:
         """Yield every image: the visible files, the rows of tables, and then the hidden files."""
@@ -373,21 +414,20 @@ class Contents:
         return rows
 
     def _entries_in(self, name: str) -> Iterator[Entry]:
-        table = LabelTable(name=name)
+        table = LabelTable(name=name, holds_images=True, has_structures=True)
         with self._open(name) as file:
             for number, row in enumerate(read_rows(file, self.subject_prefix + name, self._budget), 1):
                 table.columns.update(dict.fromkeys(row.labels))
                 yield from self._entries_of_row(f"{name}/row {number}", table, row)
 
     def _entries_of_row(self, name: str, table: LabelTable, row: Row) -> Iterator[Entry]:
-        if any(
-            isinstance(value, str) and holds_image(value.encode(errors="replace"))
-            for value in row.labels.values()
-        ):
+        if holds_image(repr(row.labels).encode(errors="replace")):
             self.not_checked[table.name] = "it has images that are written as text"
         for number, (path, data) in enumerate(row.files, 1):
             if data is None:
-                self.not_checked[table.name] = "it has only the paths of images"
+                self.not_checked[table.name] = (
+                    "it has only the paths of images; `save_to_disk` and `push_to_hub` include the files"
+                )
                 continue
             kind = kind_of("", io.BytesIO(data))
             if (
@@ -420,7 +460,7 @@ class DataSet:
         self.subject_prefix = (
             str(path).removesuffix(path.name) if isinstance(source, _OneFile) else f"{path}/"
         )
-        self.batches = outermost(find_batches(source))
+        self.batches = outermost([batch for batch in find_batches(source) if batch.is_certain])
         """The batch folders. One that is inside another counts as files of that one."""
 
     def divide(self, batches: Sequence[BatchLocation]) -> tuple[list[Contents], Contents]:
@@ -447,6 +487,8 @@ class DataSet:
 def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> Iterator[DataSet]:
     """Open a folder, an archive, or a Parquet or Arrow file. Raise `error` if it is unreadable or too large."""
     budget = NestingBudget()
+    if (cause := unreadable_form(path)) is not None:
+        raise error(f"{path}: {cause}")
     if is_columnar_file(path):
         yield DataSet(path, _OneFile(path, error), budget)
         return

@@ -32,6 +32,7 @@ from .file_sources import (
     unreadable,
 )
 from .tar_archive import BLOCK_BYTES, GZIP_START, TAR_SUFFIXES, TarSource, is_tar
+from .unreadable_forms import POINTER, why_unreadable
 from .zip_archive import (
     MAX_NESTED_BYTES,
     MAX_NESTING,
@@ -282,6 +283,9 @@ class _ArchiveOpener:
             )
             if is_bomb or not self.keep_broken:
                 raise
+            with suppress(FileRejected):
+                if why_unreadable(source.head(name)) == POINTER:
+                    return self.error(f"{source.describe(name)}: {POINTER}")
             return refusal
         return self.expand(inner, depth + 1)
 

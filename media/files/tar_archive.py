@@ -100,7 +100,10 @@ class TarSource:
         elif member.size < 0 or member.offset_data + member.size > archive_bytes:
             problem = "is cut short"
         if problem is not None:
-            raise self._error(f"{self.describe(name)} cannot be read, because it {problem}")
+            raise self._error(
+                f"{self.describe(name)} cannot be read, because it {problem}",
+                advice="copy or pack the archive again",
+            )
         if member.islnk():
             self._spans[name] = self._spans.get(posixpath.normpath(member.linkname))
         else:

@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import struct
 import zlib
+from collections.abc import Mapping
 from typing import Final
 
 from ...consensus.base.errors import DecodeError
 from ..formats.chunks import png_chunks, webp_chunk, webp_chunks, webp_file
 from ..formats.identification import BMP, PNG, TIFF, WEBP, format_of
-from ..metadata.tiff import SUBDIRECTORIES, Directory, Tiff
+from ..formats.tiff_compression import USED_BYTES
+from ..metadata.tiff import SUBDIRECTORIES, TYPE_BYTES, Directory, Tiff, TiffField
 from .frames import read_frames
 from .limits import ImageRejected
 
@@ -49,6 +51,13 @@ _TIFF_WIDTH, _TIFF_HEIGHT, _TIFF_BITS, _TIFF_COMPRESSION, _TIFF_SAMPLES, _TIFF_S
     277,
     330,
 )
+_TIFF_STRIP_ROWS, _TIFF_PLANES, _TIFF_TILE_WIDTH, _TIFF_TILE_HEIGHT = 278, 284, 322, 323
+_TIFF_STRIPS, _TIFF_TILES = (273, 279), (324, 325)
+"""The tags with the offsets and the sizes of a TIFF's strips, and those of its tiles."""
+_TIFF_PIECE_END_BYTES: Final = 4
+"""What may follow the pixels of a compressed strip: the code for its end, and padding."""
+_TIFF_PIECES_BYTES_MAX: Final = 2**20
+"""Limit of the strips or tiles that are measured. A portrait in one tile of 512x512 pixels stays below it."""
 _PALETTE_BYTES_MAX: Final = 1_024
 
 
@@ -133,12 +142,41 @@ def _in_tiff(data: bytes) -> str | None:
     if len(pages) != 1 or _TIFF_SUBPAGES in pages[0].fields:
         return "a second page"
     numbers = {tag: tiff.first_number(field) for tag, field in pages[0].fields.items()}
-    if numbers.get(_TIFF_COMPRESSION, 1) != 1:
+    if numbers.get(_TIFF_COMPRESSION, 1) not in {1, *USED_BYTES}:
         return "compressed TIFF data, which is not searched for further images"
-    row_bits = numbers[_TIFF_WIDTH] * numbers.get(_TIFF_SAMPLES, 1) * numbers.get(_TIFF_BITS, 1)
     directories += (tiff.directory(numbers[tag]) for tag in SUBDIRECTORIES & numbers.keys())
-    unused = len(data) - numbers[_TIFF_HEIGHT] * -(-row_bits // 8) - sum(map(_directory_bytes, directories))
-    return f"{unused:,} bytes that belong to no pixel or field" if unused > SLACK_BYTES else None
+    pixel_bytes, slack_bytes = _tiff_pixel_bytes(tiff, pages[0], numbers)
+    unused = len(data) - pixel_bytes - sum(map(_directory_bytes, directories))
+    return f"{unused:,} bytes that belong to no pixel or field" if unused > slack_bytes else None
+
+
+def _tiff_pixel_bytes(tiff: Tiff, page: Directory, numbers: Mapping[int, int]) -> tuple[int, int]:
+    """Return how many bytes of a TIFF file are needed for its pixels, and how many more an encoder may write."""
+    height, pixel_bits = numbers[_TIFF_HEIGHT], numbers.get(_TIFF_SAMPLES, 1) * numbers.get(_TIFF_BITS, 1)
+    row_bytes, compression = -(-numbers[_TIFF_WIDTH] * pixel_bits // 8), numbers.get(_TIFF_COMPRESSION, 1)
+    if compression == 1:
+        return height * row_bytes, SLACK_BYTES
+    is_tiled = _TIFF_STRIPS[0] not in numbers
+    starts, sizes = (
+        _tiff_numbers(tiff, page.fields[tag]) for tag in (_TIFF_TILES if is_tiled else _TIFF_STRIPS)
+    )
+    rows = max(1, min(numbers.get(_TIFF_TILE_HEIGHT if is_tiled else _TIFF_STRIP_ROWS, height), height))
+    if is_tiled:
+        row_bytes, rows = -(-numbers[_TIFF_TILE_WIDTH] * pixel_bits // 8), numbers[_TIFF_TILE_HEIGHT]
+    if numbers.get(_TIFF_PLANES) == 2:
+        row_bytes //= max(1, numbers.get(_TIFF_SAMPLES, 1))
+    pieces = set(zip(starts, sizes, strict=False))
+    if max(len(pieces) * row_bytes * rows, sum(size for _, size in pieces)) > _TIFF_PIECES_BYTES_MAX:
+        return 0, SLACK_BYTES
+    used = (
+        USED_BYTES[compression](tiff.data[start : start + size], rows * row_bytes) for start, size in pieces
+    )
+    return sum(used), SLACK_BYTES + _TIFF_PIECE_END_BYTES * min(len(pieces), 3 * height)
+
+
+def _tiff_numbers(tiff: Tiff, field: TiffField) -> list[int]:
+    size = TYPE_BYTES[field.type]
+    return [tiff.number(start, size) for start in range(field.start, field.end, size)]
 
 
 def _directory_bytes(directory: Directory) -> int:

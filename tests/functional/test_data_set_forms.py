@@ -368,3 +368,120 @@ def test_archive_beyond_the_limits_does_not_turn_off_the_label_check(check, monk
         edit_rows(lambda row: row | {"sex": "other"})(FACES)
     (OUT / "labels.csv").unlink()
     assert "left out: masks.tar.gz" in check(OUT, offline_code=3)[0]
+
+
+POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64 + b"\nsize 150000\n"
+
+
+@pytest.mark.parametrize(
+    "table,code",
+    [
+        ("yaw,age\n{},-2.5,23.4", 0),
+        ("sex,smile\n{},F,0.93", 0),
+        ("sex,glasses\n{},,unknown", 0),
+        ("person\n{},0.0", 0),
+        ("person\n{},7", 2),
+        ("age\n{},{other_age}", 2),
+        ("smile\n{},{other_smile}", 2),
+    ],
+)
+def test_further_table_fails_only_in_the_labels_own_terms(check, table, code):
+    first = next(read_metadata(FACES))
+    others = {"other_age": "0-2" if first["age"] != "0-2" else "70+", "other_smile": first["smile"] == "no"}
+    written(FACES / "mine.csv", f"file,{table.format(first['file_name'], **others)}\n".encode())
+    for text in check(FACES, code=code):
+        assert code or table.startswith("person") or " in mine.csv" in text
+
+
+def test_labels_are_compared_by_value(check):
+    rows = [
+        row | {"smile": row["smile"] == "yes", "person": float(row["person"])}
+        for row in rows_of(samples(FACES))
+    ]
+    check(written(OUT / "a.parquet", as_parquet(rows)))
+    check(written(OUT / "a.parquet", as_parquet([row | {"smile": not row["smile"]} for row in rows])), code=2)
+
+
+def test_malformed_row_does_not_hide_a_changed_label(check):
+    shutil.copytree(FACES / "images", OUT / "images")
+    edit_rows(lambda row: row | {"person": 9})(FACES)
+    written(OUT / "metadata.jsonl", b"{\n" + (FACES / "metadata.jsonl").read_bytes())
+    check(OUT, code=2)
+
+
+def test_plain_folder_may_have_any_paths_in_its_table_and_another_programs_batch_file(check):
+    shutil.copytree(FACES / "images", OUT)
+    written(OUT / "batch.json", b'// by another program\n{"seed": 2}\n')
+    names = sorted(OUT.glob("*.png"))
+    write_metadata(
+        OUT, [{"file_name": str(name.absolute()), "original_file_name": "a.png"} for name in names]
+    )
+    assert not any("Not checked: metadata.jsonl" in text for text in check(OUT))
+    write_metadata(OUT, [{"file_name": f"/moved/{name.name}"} for name in names])
+    assert "metadata.jsonl" in check(OUT, offline_code=2)[0].partition("Not checked:")[2]
+
+
+def test_shards_with_other_class_names_fail(check):
+    rows = rows_of(samples(FACES))
+    OUT.mkdir()
+    for is_reversed, code in ((False, 0), (True, 2)):
+        for number, names in enumerate((["no", "yes"], sorted(["no", "yes"], reverse=is_reversed))):
+            table = pa.Table.from_pylist(
+                [row | {"smile": names.index(row["smile"])} for row in rows[number::2]]
+            )
+            schema = {"huggingface": json.dumps({"info": {"features": {"smile": {"names": names}}}})}
+            parquet.write_table(table.replace_schema_metadata(schema), OUT / f"{number}.parquet")
+        assert all(
+            ("different class names for smile" in text) is is_reversed for text in check(OUT, code=code)
+        )
+
+
+@pytest.mark.parametrize(
+    "name,make,code,cause",
+    [
+        ("data/train-00000-of-00001.parquet", lambda _: POINTER, 2, "git lfs pull"),
+        ("data/train-00000-of-00001.parquet", lambda data: data[:5_000], 2, "cut short"),
+        ("more.zip", lambda _: POINTER, 2, "git lfs pull"),
+        ("more.tar", lambda _: POINTER, 2, "git lfs pull"),
+        ("more.tar", lambda _: tarred({"a.png": photograph()})[:2_000], 2, "again"),
+        ("a.png", lambda _: POINTER, 2, "git lfs pull"),
+        ("more.tar.xz", lambda _: tarred({"a.txt": b""}, "w:xz"), 0, "unpack it"),
+        ("a.jpg", lambda _: photograph("JPEG"), 2, "lossy"),
+        ("preview.png", lambda _: photograph(), 2, "move it out"),
+    ],
+)
+def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, code, cause):
+    shard = FORMS["Hub repository"](FACES, OUT) / "data/train-00000-of-00001.parquet"
+    written(OUT / name, make(shard.read_bytes()))
+    for text in check(OUT, code=code):
+        assert cause in text.partition(f"cause {name}:")[2]
+        assert "card leads" not in text
+
+
+@pytest.mark.parametrize("data,cause", [(POINTER, "Git LFS"), (tarred({"a": b""}, "w:bz2"), "unpack it")])
+def test_single_file_that_cannot_be_read_gets_its_cause(check, data, cause):
+    assert all(cause in text for text in check(written(OUT / "faces.bin", data), code=3))
+
+
+@pytest.mark.parametrize("kind", ["numbers", "one text", "repeated text", "repeated rows"])
+def test_tiny_parquet_file_is_refused_before_it_fills_the_memory(check, monkeypatch, kind):
+    monkeypatch.setattr("facechain.media.dataset.columnar_files.UNPACKED_BYTES", 2**16)
+    text = pa.DictionaryArray.from_arrays([0] * 500, ["a" * 2**14])
+    column = {
+        "numbers": pa.array([[0] * 2**17]),
+        "one text": pa.array(["a" * 2**23]),
+        "repeated text": pa.ListArray.from_arrays([0, 500], text),
+        "repeated rows": text,
+    }[kind]
+    table = pa.table({"image": [b"a"] * len(column), "more": column})
+    parquet.write_table(table, "a.parquet", compression="zstd", store_schema=False)
+    assert all("safety limit" in text for text in check(Path("a.parquet"), code=3))
+
+
+def test_saved_result_of_a_good_image_stays_when_the_image_is_moved_away(check, capsys):
+    shutil.copytree(FACES / "images", OUT)
+    written(OUT / "00000000.json", b'{"prompt": "a face"}')
+    for _ in range(2):
+        found = output(capsys, "audit", "out", "--out", "a.jsonl", "--no-regenerate", *check.trust)
+        assert found["results"] == {"verified": 4}
+        (OUT / "00000001.png").unlink(missing_ok=True)

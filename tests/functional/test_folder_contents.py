@@ -21,6 +21,7 @@ from facechain.media.formats.chunks import png_chunk, png_chunks
 from facechain.node.client import ClientError, NodeClient, verify_data_set
 from facechain.node.client.auditing.data_set import batch_check
 from support.commands import output
+from support.forms import files_of
 from support.portrait_batches import checkpoint, encoded, photograph, put, register
 from support.smuggling import (
     FAILING,
@@ -35,6 +36,7 @@ from support.smuggling import (
     edit_image,
     frame,
     photo_rows,
+    tarred,
 )
 from support.submitting import serve
 
@@ -162,6 +164,11 @@ NOT_EXACT = {
 def test_exact_refuses_a_proven_folder_that_fetch_does_not_write(verify, what):
     NOT_EXACT[what](FACES)
     assert "Proven: for the 2 images" in verify("--exact", code=2)
+
+
+def test_archive_of_the_folder_inside_it_passes(verify):
+    add("faces.tar.gz", tarred(files_of(FACES, "faces/"), "w:gz"))(FACES)
+    assert "Proven: for the 2 images" in verify()
 
 
 def test_changed_licence_is_named(verify):

@@ -137,6 +137,7 @@ class _BatchCheck:
             charts=tuple(contents.charts),
             not_checked=not_checked,
             further_data=self._tally.further_data | files.further_data,
+            causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),
         )
         proofs = ProofReader(trust=self._trust, headers=self._auditor.headers)

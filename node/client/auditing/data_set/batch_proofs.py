@@ -13,6 +13,7 @@ from .....consensus.base.errors import ConsensusError, DecodeError
 from .....media.dataset.forms import holds_many
 from .....media.dataset.reader import open_data_set
 from .....media.files.file_sources import read_path
+from .....media.files.unreadable_forms import why_unreadable
 from ...base.errors import CheckFailedError, UsageError
 from ...batch.batch_rejection import BatchRejected
 from ..image.bulk_audit import ImageProblem
@@ -77,6 +78,8 @@ class ProofReader:
         return first
 
     def _verify(self, name: str, data: bytes) -> RegisteredBatch:
+        if (cause := why_unreadable(data)) is not None:
+            raise UsageError(f"{name}: {cause}")
         try:
             evidence = BatchEvidence.decode(data)
         except DecodeError as error:

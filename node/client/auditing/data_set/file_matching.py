@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -34,6 +34,14 @@ if TYPE_CHECKING:
     from ..image.image_reading import AuditedImage
 
 NOT_IN_BATCH = "these pixels are not in the batch"
+_LOSSY = (
+    "its pixels are not registered, and its format is lossy. A copy in JPEG or a preview image from a web page has "
+    "other pixels than the original; use the files that `facechain fetch` downloads"
+)
+_OTHER_PIXELS = (
+    "its pixels are not registered in this data set's batches. If it is a preview image or a chart, move it out of "
+    "the data set; if it is a scaled or edited copy, use the file that `facechain fetch` downloads"
+)
 OTHER_FORMAT = "this is an image in a format that cannot be registered"
 
 
@@ -131,7 +139,7 @@ class BatchMatcher:
     def _take(self, entry: Entry, image: AuditedImage) -> Match | None:
         member, is_in_place = self._member_of(entry, image)
         if member is None:
-            if entry.is_hidden and image.file_hash in self._chart_hashes:
+            if (entry.is_hidden or entry.is_packed) and image.file_hash in self._chart_hashes:
                 self.contents.not_checked[entry.name] = "it is a copy of a chart"
             else:
                 self.strays.append(
@@ -151,7 +159,7 @@ class BatchMatcher:
             self.strays.append(
                 Stray(name=entry.name, problem=ImageProblem.RELABELLED, text=text, image=image)
             )
-        elif not (self._subset or entry.is_hidden or (entry.is_packed and is_in_place)):
+        elif not (self._subset or entry.is_hidden or entry.is_packed):
             self.strays.append(
                 Stray(name=entry.name, problem=ImageProblem.MISPLACED, text=moved(member), image=image)
             )
@@ -186,7 +194,7 @@ class BatchMatcher:
         if len(rows) != 1:
             own = Counter(row.table for row in rows)[self._table] if self._table is not None else 1
             if own > 1 or (not rows and own == 0 and needs_row and not self._subset):
-                fit = replace(fit, differences="it has more than one row" if own else "it has no row")
+                fit.differences = "it has more than one row" if own else "it has no row"
         # Deleting the hashes, or one of their columns, must not hide a change in a table that facechain wrote.
         self._obstacles |= {text: None for table, text in fit.obstacles if table.is_loaded}
         self._labels.note(member.stem, rows, fit)
@@ -196,6 +204,16 @@ class BatchMatcher:
         """Ask the node for the published labels that the data set lacks. Call it before `matches`."""
         for part, labels in self._chain.parts.items():
             await self._labels.find_published(client, part.id, labels.published)
+
+    def causes(self) -> dict[str, str]:
+        """Return why each foreign, unreadable or unchecked file is so, as far as that is known."""
+        found = self.contents.remarks()
+        for stray in self.strays:
+            if stray.problem is ImageProblem.FOREIGN and stray.image is not None:
+                found[stray.name] = why_foreign(stray.image)
+            elif stray.problem in {ImageProblem.FOREIGN, ImageProblem.UNREADABLE}:
+                found[stray.name] = self.contents.cause_of(stray.name, stray.error or stray.text)
+        return found
 
     def check_labels(self) -> LabelCheck:
         """Compare the rows that name no file with the images that they are named after, and return all findings."""
@@ -220,6 +238,11 @@ class BatchMatcher:
         return self._labels.result(
             problems=problems, not_compared=not_compared, is_missing=self._chain.needs_table and not has_table
         )
+
+
+def why_foreign(image: AuditedImage) -> str:
+    """Say why an image that looks right to a user may not be a registered one, and what to do."""
+    return _LOSSY if image.is_lossy else _OTHER_PIXELS
 
 
 def moved(member: BatchMember) -> str:

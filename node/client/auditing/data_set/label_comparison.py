@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import posixpath
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -13,9 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from .....consensus.audit.model_terms import generation_details
 from .....consensus.image_records import NO_CLUSTER
-from .....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns, is_same_label
-from .....media.dataset.layout import HASHES_FILE, PUBLISHED_LABELS_FILE
-from .....media.dataset.people import portrait_columns
+from .....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns
+from .....media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
+from .....media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE
+from .....media.dataset.people import PERSON_ID, portrait_columns
 from .....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
 from .....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
 from .....media.errors import ConfigError, FileRejected
@@ -36,6 +36,8 @@ CHANGES_NAMED: Final = 5
 """How many changed rows `LabelCheck.problems` describes one by one."""
 DOWNLOAD_BYTES_MAX: Final = FILE_BYTES_MAX
 """Size limit of all published labels that one comparison gets from the node. They take ten times that in memory."""
+COPIED_LABELS_MIN: Final = 3
+"""With fewer labels, a user's own table can have all their names by chance."""
 READINGS_MAX: Final = 256
 """CSV does not say whether a cell is a number or text. This many combinations are tried against a row's hash."""
 
@@ -55,7 +57,7 @@ class LabelCheck:
     is_missing: bool = False
     """Whether a batch folder has no table, although the batch has registered labels."""
     not_compared: tuple[str, ...] = ()
-    """The tables of which some or all rows could not be tied to an image."""
+    """The tables of which some or all rows could not be tied to an image, and columns with other kinds of values."""
     tables: tuple[str, ...] = ()
     """The tables in which labels were compared. `*.json` stands for the JSON files beside the images."""
 
@@ -109,17 +111,25 @@ class ChainLabels:
         return self.parts[image.part].of(image.record)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class Fit:
     """How the rows of an image compare with one of its registrations."""
 
-    differences: str
+    differences: str = ""
     """What differs, or "" if nothing does."""
-    checked: frozenset[str]
-    obstacles: tuple[tuple[LabelTable, str], ...]
-    """A sentence on each table that has registered labels which could not be compared."""
-    tables: frozenset[str] = frozenset()
+    columns: dict[str, None] = field(default_factory=dict)
+    checked: set[str] = field(default_factory=set)
+    tables: set[str] = field(default_factory=set)
     """The tables in which labels were compared."""
+    skipped: set[str] = field(default_factory=set)
+    """The columns that have a label's name and values of another kind, each with its table."""
+    obstacles: list[tuple[LabelTable, str]] = field(default_factory=list)
+    """A sentence on each table that has registered labels which could not be compared."""
+
+    def differ(self, text: str) -> None:
+        """Add a difference, unless another table has the same."""
+        if text not in self.differences:
+            self.differences = f"{self.differences}; {text}" if self.differences else text
 
 
 class LabelComparison:
@@ -132,9 +142,15 @@ class LabelComparison:
         self._from_node: dict[RecordedFile, PublishedLabels] = {}
         self._asked: set[bytes] = set()
         self._asking = asyncio.Lock()
-        self._columns = {name: None for table in contents.tables.tables for name in table.columns}
+        self._columns = {
+            name: None
+            for table in contents.tables.tables
+            if not table.has_structures
+            for name in table.columns
+        }
         self._checked: set[str] = set()
         self._tables: set[str] = set()
+        self._skipped: set[str] = set()
         self.changed: dict[str, str] = {}
         self.has_rows = False
 
@@ -167,57 +183,70 @@ class LabelComparison:
         `from_node` says whether the labels that `find_published` has downloaded count too.
         """
         registered = part.of(record) if rows else {}
-        differences, checked, obstacles = [], set[str](), []
         published, lack = self._published_labels(part if rows else None, stem, from_node=from_node)
+        fit, known = Fit(), {*registered, *published, *self._committed(part)}
         for row in rows:
-            values, columns = row.values, row.table.columns
-            for name in filter(columns.__contains__, registered):
-                checked.add(name)
-                if not _is_same(values.get(name), registered[name]):
-                    differences.append(f"{name} is {values.get(name)!r:.40} instead of {registered[name]!r}")
-            for name in (name for name in published if name in columns and name not in registered):
-                checked.add(name)
-                if not _is_published(values.get(name), published[name], is_text=row.table.is_text):
-                    differences.append(
-                        f"{name!r:.40} is {values.get(name)!r:.40} instead of {published[name]!r:.40}"
-                    )
+            values = row.labels(known)
+            fit.columns |= dict.fromkeys(values)
+            self._compare_values(fit, row.table, values, registered, published)
             hashes = None if part.digest is None else self._hashes_for(part.digest, row.table)
             if isinstance(hashes, LabelHashes):
-                checked.update(hashes.columns)
-                if not _has_hash(hashes, stem, values, is_text=row.table.is_text):
-                    differences.append(
-                        f"a value among {join_names(hashes.columns)} is not the registered one"
-                    )
-            elif hashes is not None and (
-                stated := [
-                    name
-                    for name in self._committed(part)
-                    if name in columns and (lack or name not in published)
-                ]
-            ):
-                where = " without a node" if lack and published else ""
-                obstacles.append(
-                    (
-                        row.table,
-                        f"the registered labels {join_names(stated)} cannot be compared{where}: {lack or hashes}",
-                    )
-                )
-        return Fit(
-            differences="; ".join(dict.fromkeys(differences)),
-            checked=frozenset(checked),
-            obstacles=tuple(obstacles),
-            tables=frozenset(
-                row.table.shown_name for row in rows if not checked.isdisjoint(row.table.columns)
-            ),
-        )
+                fit.checked.update(hashes.columns)
+                fit.tables.add(row.table.shown_name)
+                if not _has_hash(hashes, stem, values, published, is_text=row.table.is_text):
+                    fit.differ(f"a value among {join_names(hashes.columns)} is not the registered one")
+            elif hashes is not None:
+                hashed = (name for name in self._committed(part) if lack or name not in published)
+                if stated := [name for name in hashed if name in values]:
+                    where = " without a node" if lack and published else ""
+                    text = f"the registered labels {join_names(stated)} cannot be compared{where}: {lack or hashes}"
+                    fit.obstacles.append((row.table, text))
+        return fit
+
+    def _compare_values(
+        self,
+        fit: Fit,
+        table: LabelTable,
+        values: Mapping[str, object],
+        registered: Mapping[str, object],
+        published: Mapping[str, object],
+    ) -> None:
+        """Compare one row. A further table may use a label's name for something else, such as an angle in `yaw`."""
+        labels = {**published, **registered}
+        is_copy = self._is_copy(table, values, labels)
+        for name in filter(values.__contains__, labels):
+            cell, label = values[name], labels[name]
+            is_same = is_same_value(cell, label, ignores_case=name in registered)
+            if is_copy:
+                is_comparable = True
+            elif name in registered:
+                is_word = table.holds_images and isinstance(label, str) and is_of_same_kind(cell, label)
+                is_comparable = is_word or is_in_terms_of(cell, name, label)
+            else:
+                is_comparable = is_same or is_of_same_kind(cell, label)
+            if not is_comparable:
+                fit.skipped.add(f"{name:.40} in {table.shown_name}")
+                continue
+            fit.checked.add(name)
+            fit.tables.add(table.shown_name)
+            if not is_same:
+                shown = name if name in registered else f"{name!r:.40}"
+                fit.differ(f"{shown} is {cell!r:.40} instead of {label!r:.40}")
+
+    def _is_copy(self, table: LabelTable, values: Mapping[str, object], labels: Mapping[str, object]) -> bool:
+        """Return whether a table is the one that facechain wrote, or a copy of it, which has all its labels."""
+        if table.name == METADATA_FILE and self._contents.location is not None:
+            return True
+        usual = labels.keys() - {CLUSTER, PERSON_ID}
+        return len(usual) >= COPIED_LABELS_MIN and usual <= values.keys()
 
     def note(self, name: str, rows: Sequence[LabelRow], fit: Fit) -> None:
         """Count the result of `compare` for the image `name`."""
         self.has_rows |= bool(rows)
         self._checked |= fit.checked
         self._tables |= fit.tables
-        for row in rows:
-            self._columns |= row.table.columns
+        self._skipped |= fit.skipped
+        self._columns |= fit.columns
         if fit.differences:
             self.changed.setdefault(name, fit.differences)
 
@@ -232,11 +261,26 @@ class LabelComparison:
             checked=tuple(name for name in self._columns if name in self._checked),
             not_checked=tuple(name for name in self._columns if name not in self._checked),
             changed=self.changed,
-            problems=(*problems, *leading_out, *_describe(self.changed)),
+            problems=(*problems, *leading_out, *self._other_class_names(), *_describe(self.changed)),
             is_missing=is_missing,
-            not_compared=tuple(sorted({*not_compared, *tables.unusable})),
+            not_compared=tuple(sorted({*not_compared, *tables.unusable, *self._skipped})),
             tables=tuple(sorted(self._tables)),
         )
+
+    def _other_class_names(self) -> Iterator[str]:
+        """Yield a sentence on each column whose classes are numbered differently in the shards of one table."""
+        first: dict[tuple[str, str], tuple[str, list[object]]] = {}
+        reported = set()
+        for name, file in self._contents.columnar.items():
+            for column, classes in file.classes.items():
+                key = (posixpath.dirname(name), column)
+                other, expected = first.setdefault(key, (name, classes))
+                if classes != expected and key not in reported:
+                    reported.add(key)
+                    yield (
+                        f"{other} and {name} have different class names for {column:.40}, so their numbers mean "
+                        "different labels when they are loaded together; encode the column before you split the table"
+                    )
 
     def _published_labels(
         self, part: PartLabels | None, stem: str, *, from_node: bool
@@ -287,34 +331,24 @@ class LabelComparison:
         return reason
 
 
-def _is_same(stated: object, registered: object) -> bool:
-    """Return whether a label is the registered one, which a table may have saved as text."""
-    if isinstance(stated, str) and stated != registered:
-        return stated.strip().casefold() in {str(registered).casefold(), f"{registered}.0"}
-    return stated == registered and not isinstance(stated, bool)
-
-
-def _is_published(cell: object, published: object, *, is_text: bool) -> bool:
-    if is_text and isinstance(published, list | dict):
-        return cell in (json.dumps(published), json.dumps(published, separators=(",", ":")), str(published))
-    with suppress(TypeError):  # Parquet has types that JSON lacks
-        return any(is_same_label(value, published) for value in (_readings(cell) if is_text else [cell]))
-    return False
-
-
-def _has_hash(hashes: LabelHashes, stem: str, values: Mapping[str, object], *, is_text: bool) -> bool:
-    choices = [_readings(values.get(name)) if is_text else [values.get(name)] for name in hashes.columns]
+def _has_hash(
+    hashes: LabelHashes,
+    stem: str,
+    values: Mapping[str, object],
+    published: Mapping[str, object],
+    *,
+    is_text: bool,
+) -> bool:
+    """Return whether a row has its registered hash. A published label shows how its value was written for that."""
+    choices = [
+        [published[name]]
+        if name in published and is_same_value(values.get(name), published[name])
+        else json_readings(values.get(name), is_text=is_text)
+        for name in hashes.columns
+    ]
     with suppress(TypeError):  # Parquet has types that JSON lacks
         return any(hashes.has_values(stem, row) for row in islice(product(*choices), READINGS_MAX))
     return False
-
-
-def _readings(cell: object) -> list[object]:
-    """Return the values for which a cell of a CSV file may stand."""
-    try:
-        return [json.loads(str(cell).lower() or "null") if cell is not None else None, cell]
-    except (ValueError, RecursionError):
-        return [cell]
 
 
 def _describe(changed: Mapping[str, str]) -> Iterator[str]:

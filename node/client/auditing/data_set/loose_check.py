@@ -30,7 +30,7 @@ from ..image.published_seed import published_seed
 from ..image.regenerator import Regenerator, map_ahead
 from .batch_check import undecoded, with_problem
 from .batch_download import BatchPruned, read_registered_batch
-from .file_matching import OTHER_FORMAT
+from .file_matching import OTHER_FORMAT, why_foreign
 from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
 from .label_comparison import Fit, LabelComparison, PartLabels
 from .member_audit import member_audit
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
 
 BATCHES_NAMED: Final = 100
 """Most batches that are downloaded to say whether they are complete. A marking service has one for every few images."""
+_UNREGISTERED: Final = frozenset({ImageProblem.FOREIGN, Result.NOT_FOUND, Result.ALTERED})
 IN_NO_PROOF: Final = "these pixels are in none of the batches whose proofs were given"
 
 
@@ -77,6 +78,7 @@ class LooseCheck:
         self._counts: Counter[str] = Counter()
         self._codes: set[int] = set()
         self._tally = RegenerationTally()
+        self._causes: dict[str, str] = {}
         self._failures: defaultdict[str, list[str]] = defaultdict(list)
         self._present: defaultdict[bytes, set[int]] = defaultdict(set)
         """The positions of the images that are there, by the id of every part that has them."""
@@ -102,6 +104,10 @@ class LooseCheck:
             # A plain folder of images may have any card. It is named, and fails nothing.
             unchecked += tuple(name for name in layout.GUIDE_FILES if name in contents.names)
             card = replace(card, problems=())
+        if not (self._is_strict or contents.columnar):
+            # Its tables may likewise mention any path.
+            unchecked += tuple(table for table, _ in contents.tables.leading_out)
+            contents.tables.leading_out.clear()
         untied = (row.table.name for _, row in contents.tables.untied)
         labels = self._labels.result(problems=(), not_compared=untied, is_missing=False)
         if labels.problems or card.problems:
@@ -120,6 +126,7 @@ class LooseCheck:
             not_checked=contents.unchecked_files(unchecked),
             not_compared=contents.uncompared_files(labels.tables, contents.unchecked_files(unchecked)),
             further_data=self._tally.further_data,
+            causes=self._causes | contents.remarks(),
             shares=shares,
             unnamed_parts=unnamed,
             exit_code=ExitCode(most_severe_code(self._codes)),
@@ -215,7 +222,7 @@ class LooseCheck:
                 if story.batch not in self._parts:
                     self._parts[story.batch] = PartLabels(story, await self._seed(story))
         if not entry.rows:
-            return Fit(differences="", checked=frozenset(), obstacles=())
+            return Fit()
         part, stem = self._parts[story.batch], f"{story.record.generator_index:08d}"
         if from_node:
             await self._labels.find_published(self._trust.client, story.batch, part.published)
@@ -234,6 +241,10 @@ class LooseCheck:
         self._counts["images"] += 1
         if item.exit_code is not ExitCode.OK:
             self._failures[_failure_of(item)].append(entry.name)
+        if item.audit is None:
+            self._causes[entry.name] = self._contents.cause_of(entry.name, item.error)
+        elif item.audit.image is not None and _failure_of(item) in _UNREGISTERED:
+            self._causes[entry.name] = why_foreign(item.audit.image)
         if found is not None:
             self._tally.add(entry.name, found, needs_reason=item.exit_code is ExitCode.OK)
         listener = self._auditor.listener

@@ -110,6 +110,8 @@ class BatchAudit:
     """The `node` and `network` that a link, an id or an earlier fetch led to. None means the client's own."""
     not_compared: tuple[str, ...] = ()
     """The further files that are allowed, but were compared with nothing, such as notes. An exact folder has none."""
+    causes: Mapping[str, str] = field(default_factory=dict)
+    """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
 
@@ -227,6 +229,8 @@ class LooseAudit:
     exit_code: ExitCode
     not_compared: tuple[str, ...] = ()
     """The further files that are allowed, but were compared with nothing, such as notes."""
+    causes: Mapping[str, str] = field(default_factory=dict)
+    """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     is_plain: bool = False
     """Whether there are only image files, without tables of labels and without shards."""
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .....media.files.unreadable_forms import why_unreadable
 from .....media.verdict.examine_image import AuditedImage, examine_image, hash_image
 from ...base.errors import UsageError
 
@@ -45,6 +46,10 @@ def read_image(data: bytes, name: str) -> AuditedImage:
     try:
         return examine_image(data, name)
     except ImageRejected as error:
+        if (cause := why_unreadable(data)) is not None:
+            raise UsageError(f"{name}: {cause}").with_values(
+                expected=error.expected, got=error.got
+            ) from error
         raise UsageError(name).because(error) from error
 
 

@@ -9,6 +9,7 @@ import pytest
 from PIL import Image, PngImagePlugin
 
 from facechain.media.formats.chunks import png_chunk, png_chunks, webp_chunk, webp_chunks, webp_file
+from facechain.media.metadata.tiff import Tiff
 from facechain.media.pixels.frames import check_image
 from facechain.media.pixels.further_data import find_further_data
 from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
@@ -67,6 +68,15 @@ def reduced_page():
     return saved("TIFF", save_all=True, append_images=[second])
 
 
+def padded_strip(compression):
+    """Return a TIFF whose only strip is declared to reach to the end of a JPEG that follows the file."""
+    data = saved("TIFF", compression=compression)
+    size = next(Tiff.of(data).pages()).fields[279]
+    declared = (len(data) + len(HIDDEN) - 8).to_bytes(size.end - size.start, "little")
+    return data[: size.start] + declared + data[size.end :] + HIDDEN
+
+
+COMPRESSIONS = ("tiff_lzw", "tiff_adobe_deflate", "packbits")
 HIDDEN = saved("JPEG", OTHER)
 OWN, THEIRS = (zlib.compress(rows(image)) for image in (FACE, OTHER))
 PIXELS = png_chunk(b"IDAT", OWN)
@@ -78,6 +88,7 @@ CLEAN = {
     "png with credentials": png(png_chunk(b"caBX", HIDDEN), PIXELS),
     "webp": saved("WEBP", lossless=True, xmp=b"<x/>"),
     "bmp": saved("BMP"),
+    **{kind: saved("TIFF", compression=kind) for kind in COMPRESSIONS},
     "tiff": saved("TIFF", description="a face", dpi=(72, 72)),
 }
 FURTHER = {
@@ -89,7 +100,7 @@ FURTHER = {
     "second stream": (png(PIXELS, png_chunk(b"IDAT", THEIRS)), "after its last row"),
     "padded webp": (padded_webp(), "after its last row"),
     "reduced page": (reduced_page(), "second page"),
-    "compressed tiff": (saved("TIFF", compression="tiff_lzw"), "not searched"),
+    **{f"padded strip in {kind}": (padded_strip(kind), "belong to no pixel") for kind in COMPRESSIONS},
 }
 
 
@@ -97,6 +108,13 @@ FURTHER = {
 def test_one_image_with_metadata_has_no_further_data(name):
     assert decode_image(CLEAN[name]).rgb == FACE.tobytes()
     assert find_further_data(CLEAN[name]) is None
+
+
+@pytest.mark.parametrize("compression", COMPRESSIONS)
+@pytest.mark.parametrize("strip_bytes", [384, 8_192, 65_536])
+def test_compressed_tiff_of_a_portraits_size_has_no_further_data(compression, strip_bytes):
+    data = saved("TIFF", FACE.resize((128, 128)), compression=compression, strip_size=strip_bytes)
+    assert find_further_data(data) is None
 
 
 @pytest.mark.parametrize("name", FURTHER)

@@ -1,0 +1,160 @@
+"""Compares a cell of a table with a registered label by its value, whatever type a program saved it as.
+
+CSV has only text, pandas turns integers into floats and yes and no into booleans, and `datasets` turns dates into
+time stamps and gives an object every key that any row has.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import math
+import re
+import struct
+from contextlib import suppress
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Final
+
+from ..portraits.options import ATTRIBUTES
+from .people import ID_BYTES, PERSON_ID
+
+_TRUTH: Final = {"yes": True, "true": True, "no": False, "false": False}
+_NUMBER: Final = re.compile(r"[-+]?\d{1,40}(\.\d{0,40})?(e[-+]?\d{1,3})?", re.IGNORECASE | re.ASCII)
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d")
+_PERSON_ID: Final = re.compile(f"[0-9a-f]{{{2 * ID_BYTES}}}")
+_LITERAL_CHARACTERS_MAX: Final = 2**16
+"""Limit of a list or object in Python's notation, whose parser takes a hundred times that in memory."""
+
+
+def is_same_value(cell: object, label: object, *, ignores_case: bool = False) -> bool:
+    """Return whether a cell states the same as a label, which is a value of JSON."""
+    if isinstance(label, str):
+        return cell == label or _is_same_text(cell, label, ignores_case=ignores_case)
+    if label is None:
+        return _is_empty(cell)
+    if isinstance(label, bool):
+        return _has_truth(cell, truth=label)
+    if isinstance(label, int | float):
+        return (number := _number(cell)) is not None and number in (label, _single_precision(label))
+    structure = _structure(cell)
+    if isinstance(label, dict) and isinstance(structure, dict):
+        return all(is_same_value(structure.get(key), label.get(key)) for key in {*label, *structure})
+    if isinstance(label, list) and isinstance(structure, list):
+        return len(label) == len(structure) and all(map(is_same_value, structure, label))
+    return False
+
+
+def is_in_terms_of(cell: object, column: str, label: object) -> bool:
+    """Return whether a cell is one of the values that a portrait's label can have. An angle is no value of `yaw`."""
+    if column == PERSON_ID:
+        return _PERSON_ID.fullmatch(str(cell).lower()) is not None
+    if column not in ATTRIBUTES:
+        return (number := _number(cell)) is not None and float(number).is_integer()
+    if str(label) in _TRUTH:
+        return _truth(cell) is not None
+    return str(cell).strip().lower() in ATTRIBUTES[column]
+
+
+def is_of_same_kind(cell: object, label: object) -> bool:
+    """Return whether a cell and a label are both numbers, both truth values, both structures, or both other text."""
+    return not _is_empty(cell) and _kind(cell) == _kind(label)
+
+
+def json_readings(cell: object, *, is_text: bool) -> list[object]:
+    """Return the values of JSON for which a cell may stand, to try them against a hash."""
+    readings: list[object] = [cell]
+    if isinstance(cell, date):
+        moment = cell if isinstance(cell, datetime) else datetime(cell.year, cell.month, cell.day)  # noqa: DTZ001 - as written
+        readings = [moment.isoformat(), str(moment), f"{moment.isoformat()}Z"]
+        readings += [moment.date().isoformat()] if moment.time() == datetime.min.time() else []
+    elif isinstance(cell, bool):
+        readings.append("yes" if cell else "no")
+    elif isinstance(structure := _structure(cell), list | dict):
+        with suppress(RecursionError):
+            readings += [structure, _plain(structure)]
+    elif is_text and cell is not None:
+        with suppress(ValueError, RecursionError):
+            readings.insert(0, json.loads(str(cell).lower() or "null"))
+    return readings
+
+
+def _plain(value: object) -> object:
+    """Undo what a typed table does to a structure: whole numbers become floats, and absent keys null."""
+    if isinstance(value, dict):
+        return {key: _plain(item) for key, item in value.items() if item is not None}
+    if isinstance(value, list):
+        return list(map(_plain, value))
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _is_same_text(cell: object, label: str, *, ignores_case: bool) -> bool:
+    if label.lower() in _TRUTH:
+        return _has_truth(cell, truth=_TRUTH[label.lower()])
+    if (moment := _moment(label)) is not None:
+        return _moment(cell) == moment
+    if not isinstance(cell, str):
+        return False
+    return cell.strip().casefold() == label.casefold() if ignores_case else cell.strip() == label.strip()
+
+
+def _kind(value: object) -> str:
+    if value is None:
+        return "none"
+    if _truth(value) is not None:
+        return "truth"
+    if _number(value) is not None:
+        return "number"
+    return "structure" if isinstance(_structure(value), list | dict) else "text"
+
+
+def _is_empty(cell: object) -> bool:
+    return cell is None or cell in ("", "null") or (isinstance(cell, float) and math.isnan(cell))
+
+
+def _truth(cell: object) -> bool | None:
+    if isinstance(cell, bool):
+        return cell
+    return _TRUTH.get(cell.strip().lower()) if isinstance(cell, str) else None
+
+
+def _has_truth(cell: object, *, truth: bool) -> bool:
+    return _truth(cell) is truth or _number(cell) == int(truth)
+
+
+def _number(cell: object) -> float | None:
+    if isinstance(cell, str) and (found := _NUMBER.fullmatch(cell.strip())):
+        return float(found[0]) if found[1] or found[2] else int(found[0])
+    if isinstance(cell, Decimal):
+        return float(cell)
+    if isinstance(cell, bool) or not isinstance(cell, int | float):
+        return None
+    return cell if abs(cell) < 2**1_000 else None
+
+
+def _single_precision(label: float) -> float:
+    with suppress(OverflowError):
+        if isinstance(label, float):
+            return float(struct.unpack("<f", struct.pack("<f", label))[0])
+    return label
+
+
+def _moment(value: object) -> datetime | None:
+    """Read a date or a time stamp. One without a time zone is taken to be in UTC, as Arrow does."""
+    text = value.isoformat() if isinstance(value, date) else value
+    with suppress(ValueError):
+        if isinstance(text, str) and _DATE.match(text):
+            moment = datetime.fromisoformat(text)
+            return moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+    return None
+
+
+def _structure(cell: object) -> object:
+    """Return the list or object that a cell has, also as text in the notation of JSON or Python. Else return the cell."""
+    if isinstance(cell, str) and cell.startswith(("[", "{")):
+        with suppress(ValueError, RecursionError):
+            return json.loads(cell)
+        with suppress(ValueError, SyntaxError, TypeError, RecursionError, MemoryError):
+            if len(cell) <= _LITERAL_CHARACTERS_MAX:
+                return ast.literal_eval(cell)
+    return cell

@@ -1,0 +1,30 @@
+"""Recognises files that stand where data should be and cannot be read as it, and says what to do about them."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+POINTER: Final = (
+    "it is a Git LFS pointer, so the file itself was not downloaded; install Git LFS and run `git lfs pull`"
+)
+_POINTER_START: Final = b"version https://git-lfs.github.com/spec/"
+_ARCHIVES: Final = {
+    "xz": rb"\xfd7zXZ\x00",
+    "Zstandard": rb"\x28\xb5\x2f\xfd",
+    "bzip2": rb"BZh[1-9]1AY&SY",
+    "7-Zip": rb"7z\xbc\xaf\x27\x1c",
+    "RAR": rb"Rar!\x1a\x07",
+    "LZ4": rb"\x04\x22\x4d\x18",
+    "gzip": rb"\x1f\x8b\x08",
+}
+
+
+def why_unreadable(head: bytes) -> str | None:
+    """Return the cause and the next step for a file that starts with `head` and is no tar archive, or else None."""
+    if head.startswith(_POINTER_START):
+        return POINTER
+    for name, start in _ARCHIVES.items():
+        if re.match(start, head):
+            return f"it is an archive or a compressed file in the format of {name}; unpack it first"
+    return None
