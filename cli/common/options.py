@@ -245,8 +245,8 @@ def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]
     return click.option(
         *names,
         metavar="ID|FILE",
-        help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
-        "directory]",
+        help="The network that you trust: its genesis file, its id, or a link that names it.  [default: genesis.json "
+        "in the data directory]",
         **settings,
     )
 

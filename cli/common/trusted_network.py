@@ -1,4 +1,4 @@
-"""Resolves `--trust-network`, a network id or genesis file, and creates a client that trusts that network."""
+"""Resolves `--trust-network`, a network's id, genesis file or link, and creates a client that trusts that network."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ...media.dataset.link import is_web_address
 from ...node.client.auditing.trust import trust_store
 from ...node.client.base.node_url import API_VARIABLE, DEFAULT_API
+from ..errors import UsageError
 from .hexadecimal import hash_unless_file
 from .options import is_typed
 
@@ -17,12 +19,26 @@ if TYPE_CHECKING:
 
 
 def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
-    """Return the id of the network that the user trusts. `text` is that id in hex, or a genesis file's path.
+    """Return the id of the network that the user trusts. `text` is that id in hex, a genesis file's path, or a link.
 
     If `text` is None, the data directory's genesis file is used. Return None if that is missing too.
     """
+    if text is not None and is_web_address(text):
+        from ...node.client.base.links import read_link
+
+        if (network := read_link(text).network) is None:
+            raise UsageError(
+                "the link names no network", advice="copy the whole link, which ends with ?network=…"
+            )
+        return network
     named = None if text is None else hash_unless_file(text) or Path(text)
     return trust_store.trusted_network(named, data_dir)
+
+
+def named_network(text: str | None, data_dir: DataDir) -> str | None:
+    """Return the id, in hex, of the network that the user named with `text`, or None if the user named none."""
+    trusted = None if text is None else trusted_network(text, data_dir)
+    return None if trusted is None else trusted.hex()
 
 
 def is_api_named(api: str) -> bool:
@@ -35,8 +51,7 @@ def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -
     from ...node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
     from ...node.client.synchronous import NodeClient
 
-    trusted = trusted_network(trust_network, data_dir)
-    network = None if trusted is None or trust_network is None else trusted.hex()
+    network = named_network(trust_network, data_dir)
     address = api if is_api_named(api) else None
     return NodeClient(
         address, network=network, data_dir=data_dir.root, patience_seconds=COMMAND_PATIENCE_SECONDS

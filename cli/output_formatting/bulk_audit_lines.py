@@ -90,7 +90,10 @@ def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | N
     if item.audit is None:
         content |= {"result": row.result, "headline": _headline(item)}
     else:
-        content |= audit_json(item.audit) | {"result": row.result}
+        content |= audit_json(item.audit) | {
+            "result": row.result,
+            "network_from_link": item.network_from_link,
+        }
     if item.problem is not None:
         content["problem"] = item.problem.value
     if not_checked:

@@ -12,6 +12,7 @@ from ...node.client.base.errors import ExitCode
 from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows
 from .data_set_statements import (
+    ONLY_FROM_LINK,
     cause_rows,
     completeness,
     fault_rows,
@@ -44,6 +45,7 @@ def loose_json(found: LooseAudit) -> dict[str, Any]:
         "headline": _headline(found),
         "proven": found.is_proven,
         "exact": False,
+        "network_from_link": any(share.network_from_link for share in found.shares),
         "images": found.images,
         "tried": found.tried,
         "reproduced": found.reproduced,
@@ -64,6 +66,7 @@ def _share_json(share: BatchShare) -> dict[str, Any]:
         "present": share.present,
         "excused": share.excused,
         "complete": share.is_complete,
+        "network_from_link": share.network_from_link,
     }
 
 
@@ -85,7 +88,13 @@ def loose_lines(found: LooseAudit) -> list[str]:
     counts = ("images", f"{found.images:,} here, {found.reproduced:,} regenerated")
     lines += ["", *facts((*_problem_rows(found), counts, ("labels", labels_text(found.labels))))]
     for share in found.shares:
-        lines += ["", _completeness(share), *facts(batch_rows(share.batch, is_trusted=found.network_trusted))]
+        rows = batch_rows(share.batch, is_trusted=found.network_trusted, is_from_link=share.network_from_link)
+        lines += [
+            "",
+            _completeness(share),
+            *([ONLY_FROM_LINK] if share.network_from_link else []),
+            *facts(rows),
+        ]
     if found.unnamed_parts:
         lines += ["", f"The images are from {found.unnamed_parts:,} more batches, which --out names."]
     return lines

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -139,12 +140,16 @@ def audit(
         exact=exact,
     )
     if out is not None or exact or is_many(subjects) or run.names_batch(subject):
-        return run.audit(subjects, out=out, proof=proof)
-    result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
+        return run.with_advice(subjects, partial(run.audit, subjects, out=out, proof=proof))
+    return run.with_advice(subjects, partial(_audit_one, run, subject, proof, verbose=verbose))
+
+
+def _audit_one(run: AuditRun, subject: str, proof: Path | None, *, verbose: bool) -> int:
+    result = run_audit(subject, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
     if not result.claims and run.find_batch(subject) is not None:
-        return run.audit(subjects, out=None, proof=proof)
+        return run.audit([subject], out=None, proof=proof)
     result = run.regenerate(result)
     if proof is not None:
-        write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
-    emit_report(audit_json(result), as_json=as_json, lines=audit_lines(result, is_brief=not verbose))
+        write_proof(result, proof, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
+    emit_report(audit_json(result), as_json=run.as_json, lines=audit_lines(result, is_brief=not verbose))
     return result.result.exit_code

@@ -40,6 +40,8 @@ _CHECKSUM_LINE: Final = re.compile(
     r"\\?(?:([0-9a-f]{64})[ \t].+|SHA(?:2-)?256 ?\(.*\) ?= ([0-9a-f]{64}))", re.IGNORECASE
 )
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
+_ADVISED_MAX: Final = 3
+"""For how many arguments an error names a command."""
 IDS_MAX: Final = 256
 """In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
 CUT_HASH_DIGITS: Final = 32
@@ -169,6 +171,32 @@ class AuditRun:
                 raise UsageError(_ONE_PROOF)
             self._audit_images(singles, output)
             return output.finish(self._codes)
+
+    def with_advice(self, subjects: Sequence[str], audit: Callable[[], int]) -> int:
+        """Run `audit`. If no node answers or knows the images, name the commands that check them with a proof file."""
+        try:
+            code = audit()
+        except UnreachableError as error:
+            if commands := self._verify_commands(subjects, is_node_gone=True):
+                error.advice = f"name another node of the batch's network with --api, or check without a node: {commands}"
+            raise
+        is_unknown = code in {ExitCode.NOT_FOUND, ExitCode.UNVOUCHED}
+        if is_unknown and (commands := self._verify_commands(subjects, is_node_gone=False)):
+            say(
+                f"note: a batch that you fetched from another network has such images. To check them: {commands}"
+            )
+        return code
+
+    def _verify_commands(self, subjects: Sequence[str], *, is_node_gone: bool) -> str:
+        chosen = {
+            "--regenerate": self.policy.regenerate is True,
+            "--no-regenerate": self.policy.regenerate is False,
+            "--subset": self.subset,
+            "--exact": self.exact,
+        }
+        flags, commands = [flag for flag, is_set in chosen.items() if is_set], self._commands()
+        found = (commands.verify(item, flags, is_node_gone=is_node_gone) for item in subjects[:_ADVISED_MAX])
+        return "; ".join(filter(None, found))
 
     def _commands(self) -> NextCommands:
         return NextCommands(api=self.api, trust_network=self.trust_network, data_dir=self.data_dir)

@@ -195,7 +195,7 @@ class AuditOutput(AuditListener):
             self._loose.append(loose_json(found.loose))
             self._report(loose_lines(found.loose))
             for share in found.loose.shares if found.loose.is_proven else ():
-                self._suggest_fetch(share.batch, None, found.path)
+                self._suggest_fetch(share.batch, share.source, found.path)
         if self.file is not None:
             self.file.settle(f"{found.path}/")
 

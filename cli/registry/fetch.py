@@ -22,7 +22,7 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import bars
-from ..common.trusted_network import is_api_named, node_client, trusted_network
+from ..common.trusted_network import is_api_named, named_network, node_client
 from ..errors import UsageError
 from ..terminal_text import wrapped
 
@@ -99,8 +99,7 @@ def fetch(
                 fetched = node.fetch(batch, out, count=count, on_progress=progress)
             check = ["audit", str(fetched.path), *["--api", without_credentials(api)] * is_api_named(api)]
         elif batch_id is None and proof is not None:
-            trusted = trusted_network(trust_network, data_dir)
-            network = None if trusted is None else trusted.hex()
+            network = named_network(trust_network, data_dir)
             fetched = restore_batch(
                 proof, out, count=count, network=network, data_dir=data_dir.root, on_progress=progress
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import chain, count
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING
 from ...media.dataset.link import BatchLink
 from ...node.client.base.node_url import base_url, without_credentials
 from ..common.options import is_typed
-from ..common.trusted_network import is_api_named
+from ..common.trusted_network import is_api_named, trusted_network
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
@@ -59,7 +60,7 @@ class NextCommands:
         if self.api is None:
             proof = Path(self._proofs[batch.id][1])
             file = next(item for item in (proof, *proof.parents) if item.exists())  # it may be in an archive
-            return _command("fetch", "--from", str(file), *out, *options)
+            return _command("fetch", "--from", _argument(file), *out, *options)
         node = without_credentials(base_url(self.api) if source is None else source.node)
         link = str(BatchLink(node=node, batch=batch.id, network=batch.provenance.network_id))
         api = ["--api", node] if is_api_named(self.api) else []
@@ -70,6 +71,30 @@ class NextCommands:
         proof_file = self._unused(name, ".fcproof")
         save = _command("audit", link, "--no-regenerate", "--proof", proof_file, *api, *options)
         return f"{save}; {_command('fetch', '--from', proof_file, *out, *options)}"
+
+    def verify(self, subject: str, flags: Sequence[str], *, is_node_gone: bool) -> str | None:
+        """Return the command that checks an argument of `audit` without a node, or None if no proof is at hand.
+
+        While a node answers, only the proofs of batches that were fetched from other networks can tell more.
+        """
+        from ...node.client.auditing.data_set.fetched_proofs import proofs_for
+        from ...node.client.auditing.trust.fetched_batches import FetchedBatches
+
+        fetched, path = FetchedBatches(self.data_dir.fetched), Path(subject)
+        own = None if is_node_gone else trusted_network(self.trust_network, self.data_dir)
+        sources = [source for source in fetched if source.network != own]
+        if not is_node_gone and (not sources or self.trust_network is not None):
+            return None
+        if not os.path.exists(subject):  # noqa: PTH110 - never raises
+            path = next(
+                (item.folder for item in sources if item.folder and item.batch.hex() in subject), path
+            )
+        proofs = proofs_for(path, fetched, but_network=own) if os.path.exists(path) else None  # noqa: PTH110
+        if proofs is None or not (proofs or is_node_gone):
+            return None
+        if proofs and path.is_dir() and "--subset" not in flags:
+            flags = [*flags, "--subset"]
+        return _command("verify", *map(_argument, (path, *proofs)), *flags, *self._options())
 
     def _options(self, source: BatchSource | None = None) -> list[str]:
         network = self.trust_network
@@ -85,6 +110,10 @@ class NextCommands:
         found = next(item for item in names if not os.path.lexists(item) and item not in self._suggested)
         self._suggested.add(found)
         return found
+
+
+def _argument(path: Path) -> str:
+    return f"./{path}" if str(path).startswith("-") else str(path)
 
 
 def _command(*words: str) -> str:

@@ -119,7 +119,7 @@ def verify(
 
     PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
     With the proofs of its batches, a DATA_SET is checked as `audit` does, and only then are images generated again.
-    A folder from `fetch` holds its proof already.
+    A folder from `fetch` holds its proof already, which also works for copies of its images.
     ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
     either a checkpoint in the proof or headers of your own.
 
@@ -130,13 +130,14 @@ def verify(
     optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
-    from ...media.dataset.forms import holds_many
+    from ...consensus.audit.batch_evidence import is_batch_proof
+    from ...media.dataset.forms import head_of, holds_many
     from ...node.client.auditing.image.detection_result_file import is_result_file
     from ...node.client.auditing.trust.role_proof import verify_role_proof
     from ..output_formatting.role_proof import RoleProofReport
 
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
-    is_data_set = holds_many(image)
+    is_data_set = holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
     for saved, checked in ((proof, image), (image, proof)):
         if saved is not None and not (is_data_set or choice or more) and is_result_file(saved):
             return _verify_result(saved, checked, signer, trust, as_json=as_json)
@@ -154,7 +155,7 @@ def verify(
             [] if proof is None else [proof, *more],
             regenerate=choice,
             subset=subset,
-            network=named,
+            network=None if network is None else named,
             headers=headers,
             data_dir=data_dir.root,
         )

@@ -24,7 +24,7 @@ from ...consensus.image_records import RECORD_BYTES
 from ..errors import FileRejected, MissingPackageError
 from ..files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
 from ..files.file_sources import HEAD_BYTES, StreamSource, read_path, unreadable
-from ..files.image_finder import LeftOut
+from ..files.image_finder import LeftOut, is_folder_or_archive
 from ..files.nested_archives import is_tar_file, open_everything
 from ..files.tar_archive import TAR_SUFFIXES
 from ..files.text_decoding import decode_text
@@ -35,7 +35,7 @@ from . import layout
 from .card import CARD_BYTES_MAX
 from .columnar_files import ColumnarFile, Row, describe_columnar, read_rows
 from .file_kinds import FileKind, holds_image, kind_of, pillow_decodes
-from .forms import is_columnar_file, unreadable_form
+from .forms import unreadable_form
 from .label_tables import (
     SIDECARS,
     TABLE_SUFFIXES,
@@ -117,7 +117,7 @@ class Contents:
         self._prefix = "" if location is None else location.prefix
         self._is_scanned = False
         self._is_in_tar = data_set.is_tar
-        self._is_table = isinstance(data_set.source, _OneFile)
+        self._is_one_file = isinstance(data_set.source, _OneFile)
         closed = data_set.source.litter
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
@@ -375,7 +375,7 @@ class Contents:
 
     def is_plain(self) -> bool:
         """Return whether scanned contents have only image files: no shards, and no labels that belong to them."""
-        if self._is_table or self._is_in_tar or self.columnar or self.damaged:
+        if self._is_one_file or self._is_in_tar or self.columnar or self.damaged:
             return False
         return not (self.tables or self.has_shards() or self._has_sidecars())
 
@@ -485,11 +485,11 @@ class DataSet:
 
 @contextmanager
 def open_data_set(path: Path, *, error: type[FileRejected] = FileRejected) -> Iterator[DataSet]:
-    """Open a folder, an archive, or a Parquet or Arrow file. Raise `error` if it is unreadable or too large."""
+    """Open a folder, an archive, a Parquet or Arrow file, or an image. Raise `error` if it is unreadable or too large."""
     budget = NestingBudget()
     if (cause := unreadable_form(path)) is not None:
         raise error(f"{path}: {cause}")
-    if is_columnar_file(path):
+    if path.is_file() and not (is_folder_or_archive(path) or is_tar_file(path)):
         yield DataSet(path, _OneFile(path, error), budget)
         return
     over_limit: list[FileRejected] = []

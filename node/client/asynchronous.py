@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
     from ...media.watermark.trustmark_reader import TrustMarkReader
     from .auditing.data_set.auditor import Auditor
+    from .auditing.data_set.results import BatchShare
     from .auditing.image.bulk_audit import Audited
     from .auditing.image.bulk_inputs import AuditSource
     from .auditing.image.proof_files import Proof
@@ -324,7 +325,11 @@ class AsyncNodeClient:
         from .auditing.image.proof_files import fetch_proof
 
         if isinstance(image, BatchAudit | DataSetAudit):
-            audits = (image,) if isinstance(image, BatchAudit) else image.batches
+            audits: tuple[BatchAudit | BatchShare, ...] = (
+                (image,) if isinstance(image, BatchAudit) else image.batches
+            )
+            if isinstance(image, DataSetAudit) and image.loose is not None:
+                audits += image.loose.shares
             async with self._node_and_network().of(audits[0].source if audits else None) as there:
                 return await fetch_batch_proof(there.node, image)
         found = image if isinstance(image, Audit) else await self.audit(image)

@@ -289,7 +289,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     text = said(capsys, *verify)
     assert "Proven:" in text
     assert "Withdrawals of single images rest on the node's word" in text
-    assert "proof of a batch" in said(capsys, "verify", batch.files[0], "p", code=3)
+    assert "Proven: for the image" in said(capsys, "verify", batch.files[0], *verify[2:])
     said(capsys, *verify[:-1], "1" * 64, code=2)
     batch.files[1].unlink()
     assert [row["result"] for row in lines(capsys, *verify, code=1)] == ["verified", "not-found"]

@@ -182,6 +182,7 @@ def check_fetch(history, command, number, folder):
     code, printed = command("fetch", batch.parts[0].hex(), "--out", folder)
     if history.is_whole_withdrawn(number):
         assert code == 7
+        assert not folder.exists() or command("verify", folder, "--no-regenerate")[0] == 7
         return
     left = set(range(len(batch.files))) - withdrawn - history.erased_in(number)
     assert set(map(int, printed[0]["withdrawn"])) == withdrawn

@@ -2,12 +2,15 @@
 
 import asyncio
 import shlex
+import shutil
+from itertools import permutations
 from pathlib import Path
 
 import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
+from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.table import read_metadata, write_metadata
 from facechain.media.formats.chunks import png_chunk
 from facechain.node.client import (
@@ -259,3 +262,32 @@ def test_only_public_portraits_are_restored(keeper, client, claims, why):
     with pytest.raises(RefusedError, match=why):
         restore_batch(proof, FACES, network=keeper.genesis.network_id.hex())
     assert not FACES.exists()
+
+
+@pytest.mark.parametrize("record", [1, None])
+def test_older_proof_hides_no_withdrawal(keeper, client, record):
+    batch = register(keeper, BATCH, 2)
+    client.fetch(batch.group, FACES)
+    shutil.copy(FACES / "batch.fcproof", "old.fcproof")
+    put(keeper, Retract(target=batch.parts[0], record=record, reason="blurred"))
+    assert run(["audit", "faces", "--proof", "new.fcproof", "--no-regenerate"]) == 7
+    for subject in ("faces", "faces/images"):
+        for proofs in permutations(("old.fcproof", "new.fcproof")):
+            assert run(["verify", subject, *proofs, "--no-regenerate"]) == 7
+    shutil.copy("new.fcproof", FACES)
+    for proofs in ((), ("old.fcproof",)):
+        assert run(["verify", "faces", *proofs, "--no-regenerate"]) == 7
+
+
+def test_older_proof_restores_neither_an_erased_image_nor_a_withdrawn_batch(keeper, client):
+    batch = register(keeper, BATCH, 2)
+    client.fetch(batch.group, FACES)
+    shutil.copy(FACES / "batch.fcproof", "old.fcproof")
+    restore = ["fetch", "--from", "old.fcproof", "--out", "faces"]
+    put(keeper, Erasure(batch=batch.parts[0], record=1).payload())
+    client.fetch(batch.group, FACES)
+    assert (run(restore), (FACES / "images/00000001.png").exists()) == (0, False)
+    put(keeper, Retract(target=batch.model, record=None, reason="it leaked"))
+    with pytest.raises(RefusedError, match="proof file in faces now shows"):
+        client.fetch(batch.group, FACES)
+    assert (run(["verify", "faces"]), run(restore)) == (7, 7)

@@ -171,6 +171,11 @@ def test_archive_of_the_folder_inside_it_passes(verify):
     assert "Proven: for the 2 images" in verify()
 
 
+def test_card_whose_header_is_not_yaml_is_only_named(verify):
+    edit("README.md", b"---\n", b"---\npretty_name: Faces: a first set\n")(FACES)
+    assert "Not checked: README.md." in verify()
+
+
 def test_changed_licence_is_named(verify):
     edit("README.md", b"license: other", b"license: mit")(FACES)
     assert "Caution: the card states the licence mit, but the registered terms are: CC BY 4.0." in verify()

@@ -2,22 +2,23 @@
 
 import asyncio
 import json
+import shlex
 import shutil
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from facechain.cli.main import run
-from facechain.node.client import AsyncNodeClient, NodeClient, UsageError, read_link
+from facechain.node.client import AsyncNodeClient, NodeClient, UnreachableError, UsageError, read_link
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.responses import AnswerError
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER, make_genesis
 from support.commands import failure, output, report
-from support.relay import relay
+from support.relay import dropping, relay
 from support.submitting import PAST_MS, images
 
 ONLY_THE_LINK = "known only from the link"
@@ -246,3 +247,74 @@ def test_a_missing_genesis_node_or_key_leads_to_the_test_network(capsys, command
     images(Path("faces"))
     assert run(command.split()) != 0
     assert "facechain testnet up" in capsys.readouterr().err
+
+
+def suggested(capsys, *arguments, code):
+    """Run a command, and return the arguments of the `verify` that it suggests."""
+    assert run(list(arguments)) == code
+    text = capsys.readouterr().err
+    assert "testnet" not in text
+    return ["verify", *shlex.split(text.partition("facechain verify")[2])]
+
+
+def test_remembered_network_holds_for_the_proof_file_when_the_node_is_gone(capsys):
+    with network() as host:
+        link, other = publish(host), publish(host, "Other", start=3)
+        fetch(capsys, link)
+        fetch(capsys, other, "--data-dir", "elsewhere")
+    shutil.make_archive("packed", "zip", ".", "test-people")
+    for subject in ("test-people", "packed.zip", str(link)):
+        assert run(suggested(capsys, "audit", subject, code=4)) == 0
+        assert ONLY_THE_LINK in report(capsys)
+    assert run(["verify", "other"]) == 8
+    assert run(["verify", "other", "--trust-network", str(other)]) == 0
+    assert run(["verify", "test-people", "--trust-network", "ab" * 32]) == 2
+    capsys.readouterr()
+    assert (
+        "cannot be made from its proof" in failure(capsys, "fetch", "--from", "test-people/batch.fcproof")[1]
+    )
+    assert "--trust-network" in failure(capsys, "fetch", "--from", "other/batch.fcproof")[1]
+
+
+def test_copies_of_fetched_images_get_the_command_with_their_proof(host, capsys, monkeypatch):
+    fetch(capsys, publish(host))
+    fetch(capsys, publish(host, "Other", start=3))
+    Path("test-people").rename("moved")
+    Path("split/images").mkdir(parents=True)
+    copy = shutil.copy("moved/images/00000001.png", "split/images")
+    for subject in ("split", copy):
+        command = suggested(capsys, "audit", subject, code=4)
+        assert (command[2], run(command)) == ("moved/batch.fcproof", 0)
+    monkeypatch.setenv("FACECHAIN_API", host.url)
+    assert run(suggested(capsys, "audit", "split", code=8)) == 0
+
+
+def test_proof_file_among_loose_images_brings_the_remembered_network_for_its_batch_alone(host, capsys):
+    fetch(capsys, publish(host))
+    fetch(capsys, publish(host, "Other", start=3))
+    shutil.copy("test-people/batch.fcproof", shutil.copytree("test-people/images", "loose"))
+    assert run(["audit", "loose"]) == 0
+    assert ONLY_THE_LINK in " ".join(capsys.readouterr())
+    shutil.copy(min(Path("other/images").iterdir()), "loose/other.png")
+    assert run(["audit", "loose"]) == 2
+
+
+@pytest.mark.parametrize("command", ["audit", "verify"])
+def test_json_says_when_the_network_is_known_only_from_a_link(host, capsys, command):
+    link = publish(host, count=1)
+    fetch(capsys, link)
+    assert output(capsys, command, "test-people")["network_from_link"] is True
+    assert output(capsys, command, "test-people", "--trust-network", str(link))["network_from_link"] is False
+
+
+@pytest.mark.parametrize("drops,is_complete", [(2, True), (3, False)])
+def test_fetch_repeats_a_dropped_request_a_few_times(host, monkeypatch, drops, is_complete):
+    monkeypatch.setattr("facechain.node.client.base.node_requests.DROP_DELAYS_SECONDS", (0, 0))
+    link = publish(host)
+
+    async def fetch_through_a_bad_line():
+        async with relay(host.url, dropping("/objects/download", drops)) as url, AsyncNodeClient() as node:
+            return await node.fetch(replace(link, node=url))
+
+    with nullcontext() if is_complete else pytest.raises(UnreachableError, match="again to continue"):
+        assert asyncio.run(fetch_through_a_bad_line()).downloaded == 3

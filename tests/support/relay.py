@@ -34,6 +34,20 @@ def refusal(status: int, code: str) -> web.Response:
     return web.json_response({"error": {"code": code, "message": "no"}}, status=status)
 
 
+class _CutShort(web.Response):
+    async def write_eof(self, data: bytes = b"") -> None:
+        await self._payload_writer.write(self.body[: len(self.body) // 2])
+        self._req.transport.close()
+
+
+def dropping(end: str, count: int) -> Change:
+    """Close the connection in the middle of the first `count` answers for a path with this end."""
+    left = iter(range(count))
+    return lambda path, body: (
+        _CutShort(body=body) if path.endswith(end) and next(left, None) is not None else body
+    )
+
+
 def as_release_0_5(path: str, body: bytes) -> bytes | web.Response:
     if path == "/v1/objects/download":
         return refusal(401, "token-required")

@@ -203,7 +203,6 @@ NAMED = {
     ".git": add(".git/objects/ab/cd", lambda: zlib.compress(photograph())),
     "._a.png": add("._a.png", b"P7\nWIDTH 1\nHEIGHT 1\nDEPTH 3\nMAXVAL 255\nTUPLTYPE RGB\nENDHDR\nabc"),
     "more/README.md": add("more/README.md", b"---\nconfigs: [{config_name: a, data_dir: /photos}]\n---\n"),
-    "README.md": edit("README.md", b"---\n", b"---\npretty_name: Faces: a first set\n"),
     "broken.parquet": add("broken.parquet", b"PAR1\0\0"),
 }
 """The audit passes, and names that file as not checked."""

@@ -14,6 +14,7 @@ import ssl
 import time
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
+from copy import copy
 from typing import TYPE_CHECKING, Any, Final, Self
 from urllib.parse import urlsplit
 
@@ -34,6 +35,8 @@ EVENT_SECONDS: Final = 45.0
 """An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
+DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0)
+"""The pauses after which a persistent session repeats a request whose connection was dropped. Then it gives up."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
@@ -90,6 +93,8 @@ class NotANode(UnreachableError, AnswerError):
 class NodeSession:
     """An HTTP session with one node, used with `async with`. Tasks may share it and may be cancelled."""
 
+    _drop_delays_seconds: tuple[float, ...] = ()
+
     def __init__(
         self,
         api: str,
@@ -123,6 +128,12 @@ class NodeSession:
     async def __aexit__(self, *_: object) -> None:
         if self._transport is not None:
             await self._transport.close()
+
+    def persistent(self) -> Self:
+        """Return a view of this open session that repeats a request whose connection was dropped. Only read with it."""
+        view = copy(self)
+        view._drop_delays_seconds = DROP_DELAYS_SECONDS  # noqa: SLF001 - a copy of this object
+        return view
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
@@ -181,7 +192,7 @@ class NodeSession:
         """Send a request, retrying after `Retry-After`. Return the parsed JSON, or the raw body if `octets` is true."""
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock = asyncio.get_running_loop().time
-        started = clock()
+        started, delays = clock(), iter(self._drop_delays_seconds)
         while True:
             try:
                 with self._connection_errors():
@@ -202,6 +213,9 @@ class NodeSession:
                     self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
                 )
                 if clock() + seconds > started + patience:
+                    raise
+            except UnreachableError as error:
+                if not is_dropped(error) or (seconds := next(delays, -1.0)) < 0:
                     raise
             await asyncio.sleep(seconds)
 
@@ -248,6 +262,15 @@ class NodeSession:
                 f"could not reach the node at {self.api}: {_reason(error)}",
                 advice="start the node or check the address" + _proxy_note() + _trial_note(self.api),
             ).with_values(expected="an answer", got=_reason(error)) from error
+
+
+def is_dropped(error: UnreachableError) -> bool:
+    """Return whether a connection was made and then broke, so that the same request may well succeed."""
+    from h11 import ProtocolError
+
+    cause = error.__cause__
+    is_broken = isinstance(cause, ProtocolError | ConnectionError | ssl.SSLEOFError)
+    return is_broken and not isinstance(cause, ConnectionRefusedError)
 
 
 async def _read(url: str, answer: HttpResponse) -> bytes:

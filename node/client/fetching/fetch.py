@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.batch_evidence import BatchEvidence
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import UNVOUCHED_TEXT
 from ....consensus.audit.revocation import Cause
@@ -28,17 +27,17 @@ from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
-from ..auditing.data_set.batch_proofs import ProofReader
+from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
 from ..auditing.data_set.fetched_texts import FetchedTexts, fetched_texts, registration_of
 from ..auditing.data_set.label_comparison import ChainLabels
 from ..auditing.data_set.member_audit import is_proven_gone
 from ..auditing.image.audit import audit_hash
 from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
-from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
+from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UnreachableError, UsageError
 from ..base.links import batch_link
 from .authors_labels import AuthorsLabels, gather_labels
-from .data_set_files import claim_folder, save_texts
+from .data_set_files import claim_folder, holds_fetched, save_texts
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
@@ -47,11 +46,13 @@ from .results import FetchedBatch
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.dataset.published_labels import PublishedLabels
+    from ..auditing.trust.fetched_batches import BatchSource
     from ..auditing.trust.trust_store import TrustStore
     from ..base.low_level_client import NodeApi
     from ..submitting.delivery import Progress
 
 WRONG_FILE: Final = "the node sent another file than the registered one"
+_NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
 
 
 class NoTrustAnchor(CheckFailedError):
@@ -74,44 +75,63 @@ async def fetch_and_remember(
     count: int | None,
     on_progress: Progress,
 ) -> FetchedBatch:
-    """Fetch the batch that a link or an id names, and remember its node and network for later audits."""
-    source = await trust.find(batch)
+    """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
+
+    1. Find the batch's node and network, and verify its registration.
+    2. Refuse a batch that is not published or is withdrawn. A folder that has it gets the proof of the withdrawal.
+    3. Remember the node and the network, for later audits of this batch.
+    4. Get the images, and write the files that describe them.
+
+    A request whose connection is dropped is repeated a few times.
+    """
+    # 1. Verify the registration.
+    source = await replace(trust, client=trust.node.persistent()).find(batch)
     async with trust.of(source) as there:
-        found = await fetch_batch(
-            there.node,
-            source.batch,
-            folder,
-            keeper=there.keeper,
-            is_link=isinstance(batch, BatchLink),
-            count=count,
-            on_progress=on_progress,
-        )
+        client, keeper = there.node.persistent(), there.keeper
+        try:
+            read = read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch
+            found = await read(client, source.batch, trusted=there.trusted, keeper=keeper)
+            # 2. Refuse what is not available.
+            _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
+            folder = await in_thread(default_folder, found) if folder is None else Path(folder)
+            await _refuse_withdrawn(folder, found, client)
+            # 3. Remember the source.
+            link = str(await batch_link(client, found.id))
+            await in_thread(_prepare, folder, found, link, count)
+            warnings = await in_thread(_remember, trust, replace(source, batch=found.id, folder=folder))
+            # 4. Fill the folder.
+            fetched = await _fill(
+                folder, found, client, keeper, link=link, count=count, on_progress=on_progress
+            )
+        except UnreachableError as error:
+            if type(error) is UnreachableError:
+                error.advice = "run the command again to continue, or name another node with --api"
+            raise
+    return replace(fetched, warnings=(*fetched.warnings, *warnings), network_from_link=source.is_from_link)
+
+
+def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
+    """Store a batch's source, or return a warning."""
     try:
-        await in_thread(trust.fetched.remember, replace(source, batch=found.batch))
+        trust.fetched.remember(source)
     except OSError as error:
-        warning = f"cannot write to the data directory ({error.strerror}), so an audit needs --api and --trust-network"
-        found = replace(found, warnings=(*found.warnings, warning))
-    return replace(found, network_from_link=source.is_from_link)
+        return [
+            f"cannot write to {error.filename} ({error.strerror}), so an audit needs --api and --trust-network"
+        ]
+    return []
 
 
-async def fetch_batch(
-    client: NodeApi,
-    batch_id: bytes,
-    folder: Path | None,
-    *,
-    keeper: TrustStore | None,
-    on_progress: Progress,
-    count: int | None = None,
-    is_link: bool = False,
-) -> FetchedBatch:
-    """Fetch a batch into `folder`; see `AsyncNodeClient.fetch`. `keeper` is the store of the trusted network."""
-    trusted = None if keeper is None else keeper.network_id
-    read = read_with_other_parts if is_link else read_registered_batch
-    batch = await read(client, batch_id, trusted=trusted, keeper=keeper)
-    _check_available(batch)
-    folder = await in_thread(default_folder, batch) if folder is None else Path(folder)
-    link = str(await batch_link(client, batch.id))
-    return await _fill(folder, batch, client, keeper, link=link, count=count, on_progress=on_progress)
+async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeApi | None) -> None:
+    """Raise BatchWithdrawn if the whole batch is. Its folder's proof is renewed first, so that `verify` says so too."""
+    if not all(part.claim.result is Result.WITHDRAWN for part in batch.parts):
+        return
+    advice = None
+    with suppress(FileRejected):
+        if await in_thread(holds_fetched, folder, registration_of(batch)):
+            await _save_proof(folder, batch, client)
+            advice = f"the proof file in {folder} now shows that, and you should delete the images there"
+    reasons = "; ".join(reason.text for reason in batch.reasons)
+    raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
 
 
 def restore_batch(
@@ -137,7 +157,12 @@ def restore_batch(
     trust = NodeAndNetwork.offline(network, data_dir)
     reader = ProofReader(trust=trust, headers=headers)
     batch = reader.read_only_batch(proof)
-    _check_available(batch, is_offline=True)
+    there = trust.of_proof(batch.id, batch.provenance.network_id)
+    _check_available(batch, advice=_NAME_THE_NETWORK if there.trusted is None else None)
+    folder = default_folder(batch) if folder is None else Path(folder)
+    with suppress(ClientError):  # so that an older proof brings no withdrawn image back
+        (batch,) = merge_proofs([batch], [reader.read_one(folder / PROOF_FILE)])
+    run_offline(_refuse_withdrawn(folder, batch, None))
     try:
         for part in batch.parts:
             portrait_recipe(part.provenance, part.seed)
@@ -146,12 +171,10 @@ def restore_batch(
             f"batch {batch.id.hex()} cannot be made from its proof: {error.message}",
             advice="fetch it from a node",
         ) from error
-    folder = default_folder(batch) if folder is None else Path(folder)
-    batch = _with_known_withdrawals(batch, folder, reader)
     link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
-    return run_offline(
-        _fill(folder, batch, None, trust.keeper, link=link, count=count, on_progress=on_progress)
-    )
+    _prepare(folder, batch, link, count)
+    found = run_offline(_fill(folder, batch, None, None, link=link, count=count, on_progress=on_progress))
+    return replace(found, network_from_link=there.source is not None and there.source.is_from_link)
 
 
 def _link_in(batch: RegisteredBatch, folders: Sequence[Path]) -> str | None:
@@ -164,21 +187,19 @@ def _link_in(batch: RegisteredBatch, folders: Sequence[Path]) -> str | None:
     return None
 
 
-def _with_known_withdrawals(batch: RegisteredBatch, folder: Path, reader: ProofReader) -> RegisteredBatch:
-    """Add what the proof in a folder lists as gone, so that an older proof brings no withdrawn image back."""
+def _prepare(folder: Path, batch: RegisteredBatch, link: str | None, count: int | None) -> None:
+    if count is not None and count < 1:
+        raise UsageError(f"the number of images must be at least 1, not {count}")
+    with _naming_bad_files():
+        claim_folder(folder, registration_of(batch, link))
+
+
+@contextmanager
+def _naming_bad_files() -> Iterator[None]:
     try:
-        earlier = reader.read_one(folder / PROOF_FILE)
-    except ClientError:
-        return batch
-    if [part.id for part in earlier.parts] != [part.id for part in batch.parts]:
-        return batch
-    parts = tuple(
-        replace(
-            evidence, withdrawn=evidence.withdrawn | known.withdrawn, erased=evidence.erased | known.erased
-        )
-        for evidence, known in zip(batch.evidence.parts, earlier.parts, strict=True)
-    )
-    return reader.read_one(BatchEvidence(parts=parts).encode())
+        yield
+    except FileRejected as error:
+        raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
 
 
 async def _fill(
@@ -191,13 +212,10 @@ async def _fill(
     count: int | None,
     on_progress: Progress,
 ) -> FetchedBatch:
-    if count is not None and count < 1:
-        raise UsageError(f"the number of images must be at least 1, not {count}")
     images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     wanted = [image for image in images if image.stem not in gone]
-    try:
-        await in_thread(claim_folder, folder, registration_of(batch, link))
+    with _naming_bad_files():
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
@@ -219,8 +237,6 @@ async def _fill(
             lambda: fetched_texts(saved, files.saved, link, published=authors.labels, earlier_rows=rows)
         )
         kept = await in_thread(save_texts, folder, texts.files)
-    except FileRejected as error:
-        raise UsageError(error.message, advice=error.hint or "repair or delete that file") from error
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)
@@ -304,22 +320,17 @@ def _result(
     )
 
 
-def _check_available(batch: RegisteredBatch, *, is_offline: bool = False) -> None:
-    advice = "give the batch's whole link, or name the network's genesis file or id with --trust-network; if you did, ask another node"
+def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
+    """Refuse a batch that is not published, or has no trust anchor. `advice` replaces the usual one for the latter."""
     for reason in batch.reasons:
         if reason.cause is Cause.UNVOUCHED:
-            raise NoTrustAnchor(
-                f"{UNVOUCHED_TEXT}: {reason.text}", advice=reason.remedy if is_offline else advice
-            )
+            raise NoTrustAnchor(f"{UNVOUCHED_TEXT}: {reason.text}", advice=advice or reason.remedy)
     for part in batch.parts:
         if (publication := part.provenance.publication) is not Publication.PUBLISHED:
             raise RefusedError(
                 f"batch {batch.id.hex()} is {publication}, so nodes do not hand out its images",
                 advice="ask its author; viewers of an encrypted batch use `facechain view show`",
             )
-    if all(part.claim.result is Result.WITHDRAWN for part in batch.parts):
-        reasons = "; ".join(reason.text for reason in batch.reasons)
-        raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}")
 
 
 async def _confirm_gone(client: NodeApi, image: BatchMember, keeper: TrustStore | None) -> None:

@@ -19,7 +19,7 @@ from .....media.dataset.reader import Contents, DataSet, open_data_set, stem_of
 from .....media.errors import MissingPackageError
 from .....media.files.image_finder import join_names
 from ...base.asyncio_bridge import in_thread, run_offline
-from ...base.errors import ExitCode, NotFoundError, RefusedError, UsageError
+from ...base.errors import CheckFailedError, ExitCode, NotFoundError, RefusedError, UsageError
 from ...batch.batch_rejection import BatchRejected
 from ...submitting.outbox import Outbox
 from ..image.regenerator import RegenerationPolicy
@@ -28,6 +28,7 @@ from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
 from .batch_proofs import ProofReader, choose_proof
 from .claimed_batch import find_folder_batch, named_in
+from .fetched_proofs import proofs_inside, with_images_in
 from .listener import AuditListener
 from .loose_check import LooseCheck
 from .results import DataSetAudit
@@ -64,7 +65,7 @@ class Auditor:
         """Audit a folder, an archive, or a Parquet or Arrow file.
 
         1. List every file, also the hidden ones and those in inner archives.
-        2. Without a node, verify the proof files.
+        2. Without a node, verify the proof files. With one, note which fetched batches they name.
         3. Find the batch that each batch folder claims to be, and verify its registration.
         4. Find out what the other files are, and read their tables, which may have labels for the batch folders.
         5. Check each batch folder as a whole: its images, its labels and its other files.
@@ -79,6 +80,7 @@ class Auditor:
             _check_limits(data_set, is_strict=is_strict)
             # 2. Verify the proof files.
             proofs = await in_thread(self._read_proofs, data_set)
+            fetched = await self._fetched_batches(data_set)
             # 3. Find the batches.
             found, unknown, rest = await self._find_batches(data_set, proofs)
             # 4. Sort the other files.
@@ -92,7 +94,9 @@ class Auditor:
             loose = None
             if rest is not None:
                 is_strict = self.subset or not self.spares_plain_folders or bool(batches)
-                loose = await LooseCheck(self, rest, proofs=proofs, is_strict=is_strict).run(in_batches)
+                auditor = replace(self, trust=replace(self.trust, client=None)) if fetched else self
+                check = LooseCheck(auditor, rest, proofs=fetched or proofs, is_strict=is_strict)
+                loose = await check.run(in_batches)
                 if not (batches or loose.images):
                     raise _no_image(rest)
         return DataSetAudit(path=path, batches=batches, loose=loose, unknown=unknown)
@@ -138,6 +142,30 @@ class Auditor:
             trust=self.trust, given=self.proofs, headers=self.headers, on_proof=self.listener.proof
         ).read(data_set)
 
+    async def _fetched_batches(self, data_set: DataSet) -> list[RegisteredBatch]:
+        """Return the fetched batches of other networks that the proof files of a data set without batch folders name.
+
+        Each comes from its remembered node. The images are then compared with these batches alone, and are not looked up
+        on their networks.
+        """
+        if self.trust.client is None or data_set.batches:
+            return []
+        contents = data_set.divide(())[1]
+        inside = await in_thread(proofs_inside, contents)
+        proofs = {named: proof for named, proof in inside.items() if self.trust.of_proof(*named).source}
+        batches = []
+        for batch, network in await in_thread(with_images_in, contents, proofs):
+            async with self.trust.of(await self.trust.remembered(batch, network)) as there:
+                parts = [part.evidence.batch.statement.id for part in proofs[batch, network].parts]
+                batches.append(
+                    await read_registered_batch(there.node, parts, trusted=there.trusted, keeper=there.keeper)
+                )
+            if batches[-1].id != batch:
+                raise CheckFailedError(
+                    f"a proof file in {data_set.path} names batch {batch.hex()}, but has other parts"
+                )
+        return batches
+
     async def _find_batches(
         self, data_set: DataSet, proofs: Sequence[RegisteredBatch]
     ) -> tuple[list[_Found], dict[Path, ExitCode], Contents | None]:
@@ -165,7 +193,8 @@ class Auditor:
     ) -> _Found:
         trust = self.trust
         if trust.client is None:
-            return folder, await in_thread(partial(choose_proof, folder, proofs, is_only=is_only)), None
+            batch = await in_thread(partial(choose_proof, folder, proofs, is_only=is_only))
+            return folder, batch, trust.of_proof(batch.id, batch.provenance.network_id).source
         named = await in_thread(named_in, folder)
         source = None if named is None else await trust.remembered(named.batch, named.network_id)
         if source is not None:
@@ -263,7 +292,8 @@ def verify_data_set(
 ) -> DataSetAudit:
     """Audit a data set without a node. The arguments are those of `verify_proof` and `NodeClient.audit_data_set`.
 
-    `proofs` has the proof files of its batches. Without any, those inside the data set are used.
+    `proofs` has the proof files of its batches. Without any, those inside the data set are used. Unless a `network` is
+    named, the one that `data_dir` remembers for a fetched batch is trusted for that batch's proof.
 
     Raises:
         UsageError: a file is malformed, or a proof is lacking.

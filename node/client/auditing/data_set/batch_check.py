@@ -294,7 +294,8 @@ class _BatchCheck:
 
     def _report(self, item: Audited) -> None:
         prefix = "" if self._files is None else self._files.contents.subject_prefix
-        self._auditor.listener.image(replace(item, name=prefix + item.name))
+        is_from_link = self._trust.source is not None and self._trust.source.is_from_link
+        self._auditor.listener.image(replace(item, name=prefix + item.name, network_from_link=is_from_link))
 
 
 def _pixel_hash_of(job: _Job) -> AuditInput:

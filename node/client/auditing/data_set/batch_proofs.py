@@ -7,14 +7,22 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
+from .....consensus.audit.batch_evidence import (
+    MAX_BATCH_PROOF_BYTES,
+    BatchEvidence,
+    BatchPart,
+    PartEvidence,
+    RegisteredBatch,
+    verify_batch,
+)
+from .....consensus.audit.combine_registrations import Result, result_of
 from .....consensus.audit.judgement import TrustAnchors
 from .....consensus.base.errors import ConsensusError, DecodeError
 from .....media.dataset.forms import holds_many
 from .....media.dataset.reader import open_data_set
 from .....media.files.file_sources import read_path
 from .....media.files.unreadable_forms import why_unreadable
-from ...base.errors import CheckFailedError, UsageError
+from ...base.errors import CheckFailedError, ClientError, UsageError
 from ...batch.batch_rejection import BatchRejected
 from ..image.bulk_audit import ImageProblem
 from ..image.proof_files import NoProof, Proof
@@ -25,7 +33,6 @@ from .claimed_batch import is_fetched_part, named_in, packed_records, records_in
 from .results import BatchAudit, DataSetAudit
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import RegisteredBatch
     from .....media.dataset.reader import Contents, DataSet
     from ...base.low_level_client import NodeApi
     from ..trust.node_and_network import NodeAndNetwork
@@ -47,19 +54,25 @@ class ProofReader:
     def read(self, data_set: DataSet) -> list[RegisteredBatch]:
         """Return the batches of the given proofs or, if there are none, of those inside a data set.
 
+        Several proofs of one batch are merged. A valid proof inside the data set also adds to a given one.
+
         Raises:
             UsageError: there is no proof, or a file is malformed.
             CheckFailedError: a proof is invalid.
         """
-        if self.given:
-            return [self.read_one(proof) for proof in self.given]
         contents = data_set.divide(())[1]
-        if not (names := contents.proof_files()):
+        given, inside = [self.read_one(proof) for proof in self.given], []
+        for name in contents.proof_files():
+            try:
+                inside.append(
+                    self._verify(contents.subject_prefix + name, contents.read(name, MAX_BATCH_PROOF_BYTES))
+                )
+            except ClientError:
+                if not given:
+                    raise
+        if not (given or inside):
             raise UsageError(f"{data_set.path} needs the proof of its batch, and holds none", advice=_SAVE_IT)
-        return [
-            self._verify(contents.subject_prefix + name, contents.read(name, MAX_BATCH_PROOF_BYTES))
-            for name in names
-        ]
+        return merge_proofs(given or inside, inside if given else ())
 
     def read_one(self, proof: Path | bytes) -> RegisteredBatch:
         """Return the batch of one proof file, with the errors of `read`."""
@@ -84,7 +97,9 @@ class ProofReader:
             evidence = BatchEvidence.decode(data)
         except DecodeError as error:
             raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
-        keeper, trusted = self.trust.keeper, self.trust.trusted
+        named = named_by(evidence)
+        trust = self.trust if named is None else self.trust.of_proof(*named)
+        keeper, trusted = trust.keeper, trust.trusted
         own = (
             TrustAnchors(network_id=trusted)
             if keeper is None
@@ -102,6 +117,60 @@ class ProofReader:
         return batch
 
 
+def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:
+    """Return the ids of the batch and the network that a proof claims to be about. `verify_batch` confirms both."""
+    first = evidence.parts[0].evidence
+    genesis, statement = genesis_of(first), first.batch.statement
+    if genesis is None or statement.header.batch is None:
+        return None
+    return statement.id if len(evidence.parts) == 1 else statement.header.batch.group, genesis.network_id
+
+
+def merge_proofs(
+    proofs: Sequence[RegisteredBatch], further: Sequence[RegisteredBatch] = ()
+) -> list[RegisteredBatch]:
+    """Return each batch of `proofs` once, oldest first, with every withdrawal that these or `further` proofs know.
+
+    No proof can undo what another shows, so the result does not depend on their order.
+    """
+    known: dict[tuple[bytes, bytes], list[tuple[BatchPart, PartEvidence]]] = {}
+    for batch in (*proofs, *further):
+        for part, evidence in zip(batch.parts, batch.evidence.parts, strict=True):
+            known.setdefault((part.provenance.network_id, part.id), []).append((part, evidence))
+    merged = {}
+    for batch in proofs:
+        network = batch.provenance.network_id
+        parts, evidences = zip(*(_merge_part(known[network, part.id]) for part in batch.parts), strict=True)
+        order = (batch.provenance.height, network, -len(parts), tuple(part.id for part in parts))
+        merged[order] = RegisteredBatch(evidence=BatchEvidence(parts=evidences), parts=parts)
+    return [merged[order] for order in sorted(merged)]
+
+
+def _merge_part(proofs: Sequence[tuple[BatchPart, PartEvidence]]) -> tuple[BatchPart, PartEvidence]:
+    """Take the proof with the gravest result for the part as a whole, and the withdrawn and erased images of all."""
+
+    def rank(proof: tuple[BatchPart, PartEvidence]) -> tuple[bool, bool, bool, int, bytes]:
+        claim, evidence = proof[0].claim, proof[1].evidence
+        result = result_of(claim.reasons)
+        is_trusted = claim.voucher is not None
+        return (
+            result is Result.WITHDRAWN,
+            result is Result.DISPUTED,
+            is_trusted,
+            evidence.anchor.height,
+            evidence.encode(),
+        )
+
+    if len(proofs) == 1:
+        return proofs[0]
+    part, evidence = max(proofs, key=rank)
+    withdrawn = frozenset[int]().union(*(other.withdrawn for other, _ in proofs))
+    erased = frozenset[int]().union(*(other.erased for other, _ in proofs))
+    return replace(part, withdrawn=withdrawn, erased=erased), replace(
+        evidence, withdrawn=withdrawn, erased=erased
+    )
+
+
 def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only: bool) -> RegisteredBatch:
     """Return the batch that a folder claims to be. The only folder is compared with the only proof in any case.
 
@@ -112,6 +181,11 @@ def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only
     fitting = [
         batch for batch in proofs if named is not None and named.parts[0] in {part.id for part in batch.parts}
     ]
+    fitting.sort(
+        key=lambda batch: (
+            named is not None and (batch.id, batch.provenance.network_id) != (named.batch, named.network_id)
+        )
+    )
     fitting += [batch for batch in proofs if records and packed_records(batch) == records]
     if not fitting and not (is_only and len(proofs) == 1):
         raise UsageError(f"no proof file is that of the batch in {folder.path}", advice=_SAVE_IT)

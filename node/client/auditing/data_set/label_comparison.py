@@ -214,13 +214,15 @@ class LabelComparison:
         """Compare one row. A further table may use a label's name for something else, such as an angle in `yaw`."""
         labels = {**published, **registered}
         is_copy = self._is_copy(table, values, labels)
+        # Where a batch's own labels are expected, an unknown word is a false label.
+        is_main = table.holds_images or (table.is_loaded and self._contents.location is not None)
         for name in filter(values.__contains__, labels):
             cell, label = values[name], labels[name]
             is_same = is_same_value(cell, label, ignores_case=name in registered)
             if is_copy:
                 is_comparable = True
             elif name in registered:
-                is_word = table.holds_images and isinstance(label, str) and is_of_same_kind(cell, label)
+                is_word = is_main and isinstance(label, str) and is_of_same_kind(cell, label)
                 is_comparable = is_word or is_in_terms_of(cell, name, label)
             else:
                 is_comparable = is_same or is_of_same_kind(cell, label)

@@ -37,10 +37,12 @@ from .member_audit import member_audit
 from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from .....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
     from .....consensus.audit.extract_provenance import Provenance
     from .....media.dataset.reader import Contents, Entry
     from ..image.image_reading import AuditedImage
+    from ..trust.fetched_batches import BatchSource
+    from ..trust.node_and_network import NodeAndNetwork
     from .auditor import Auditor
 
 BATCHES_NAMED: Final = 100
@@ -69,7 +71,7 @@ class LooseCheck:
         self._contents = contents
         self._proofs = proofs
         self._is_strict = is_strict
-        self._is_plain = not is_strict and contents.is_plain()
+        self._is_plain = not (is_strict or proofs) and contents.is_plain()
         self._labels = LabelComparison(contents)
         self._parts = {
             part.id: PartLabels(part.provenance, part.seed) for batch in proofs for part in batch.parts
@@ -114,7 +116,7 @@ class LooseCheck:
             self._codes.add(ExitCode.FAILED)
         return LooseAudit(
             path=contents.path,
-            network_trusted=self._trust.trusted is not None,
+            network_trusted=self._trust.trusted is not None or any(share.source for share in shares),
             images=self._counts["images"] + self._counts["skipped"],
             tried=self._tally.tried,
             reproduced=self._tally.reproduced,
@@ -154,7 +156,7 @@ class LooseCheck:
         prefix = self._contents.subject_prefix
         items = decode_entries(self._entries(), prefix)
         if self._trust.client is None:
-            index = await in_thread(_ProofIndex, self._proofs, self._trust.trusted is not None)
+            index = await in_thread(_ProofIndex, self._proofs, self._trust)
             results = ((item.entry, index.audit(prefix + item.entry.name, item)) for item in items)
             async with aclosing(from_thread(results)) as taken:
                 async for result in taken:
@@ -278,17 +280,24 @@ class LooseCheck:
     def _share_of(self, batch: RegisteredBatch) -> BatchShare:
         present = {part: self._present.get(part.id, set()) for part in batch.parts}
         excused = sum(len((part.withdrawn | part.erased) - found) for part, found in present.items())
-        return BatchShare(batch=batch, present=sum(map(len, present.values())), excused=excused)
+        trust = self._trust.of_proof(batch.id, batch.provenance.network_id) if self._proofs else self._trust
+        return BatchShare(
+            batch=batch, present=sum(map(len, present.values())), excused=excused, source=trust.source
+        )
 
 
 class _ProofIndex:
     """Finds an image in the batches of proof files."""
 
-    def __init__(self, batches: Sequence[RegisteredBatch], is_trusted: bool) -> None:  # noqa: FBT001 - for in_thread
-        self._is_trusted = is_trusted
+    def __init__(self, batches: Sequence[RegisteredBatch], trust: NodeAndNetwork) -> None:
+        self._is_trusted = trust.trusted is not None
+        self._sources: dict[BatchPart, BatchSource] = {}
+        """The parts whose network is trusted only because their batch was fetched from there."""
         self._by_pixels: dict[bytes, list[BatchMember]] = {}
         self._by_file: dict[bytes, BatchMember] = {}
         for batch in sorted(batches, key=lambda batch: batch.provenance.height):
+            if (source := trust.of_proof(batch.id, batch.provenance.network_id).source) is not None:
+                self._sources |= dict.fromkeys(batch.parts, source)
             for member in batch.images():
                 self._by_pixels.setdefault(member.record.pixel_hash, []).append(member)
                 self._by_file.setdefault(member.record.file_hash, member)
@@ -312,15 +321,18 @@ class _ProofIndex:
             return Audited(
                 name=name, audit=with_problem(audit, Result.FAILED, IN_NO_PROOF), problem=ImageProblem.FOREIGN
             )
-        audits = [member_audit(member, None, image, is_trusted=self._is_trusted) for member in members]
-        if len(audits) == 1:
-            return Audited(name=name, audit=audits[0])
-        claims = tuple(claim for audit in audits for claim in audit.claims)
-        judged = tuple(claim.judged for claim in claims if claim.judged is not None)
-        judgement = judgement_of(judged, deciding_registration(judged))
-        return Audited(
-            name=name, audit=replace(audits[0], result=judgement.result, claims=claims, judgement=judgement)
-        )
+        # A registration on the user's own network goes before any on the network of a link.
+        own = [member for member in members if member.part not in self._sources and member.part.claim.voucher]
+        members = own if own and self._sources else members
+        source = next(filter(None, (self._sources.get(member.part) for member in members)), None)
+        is_trusted = self._is_trusted or source is not None
+        audit, *others = (member_audit(member, None, image, is_trusted=is_trusted) for member in members)
+        if others:
+            claims = tuple(claim for each in (audit, *others) for claim in each.claims)
+            judged = tuple(claim.judged for claim in claims if claim.judged is not None)
+            judgement = judgement_of(judged, deciding_registration(judged))
+            audit = replace(audit, result=judgement.result, claims=claims, judgement=judgement)
+        return Audited(name=name, audit=audit, network_from_link=source is not None and source.is_from_link)
 
 
 def _image_of(item: DecodedEntry) -> AuditedImage:

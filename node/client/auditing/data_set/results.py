@@ -191,6 +191,13 @@ class BatchShare:
     present: int
     excused: int
     """How many absent images are withdrawn or erased, by the unsigned list of a node or a proof file."""
+    source: BatchSource | None = None
+    """The `node` and `network` that an earlier fetch led to. None means the client's own."""
+
+    @property
+    def network_from_link(self) -> bool:
+        """Whether the network, and so the author's name, is known only from a link."""
+        return self.source is not None and self.source.is_from_link
 
     @property
     def is_complete(self) -> bool:

@@ -90,6 +90,8 @@ class Audited:
     """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
     problem: ImageProblem | None = None
     """In the audit of a batch, the most serious thing that is wrong with this image."""
+    network_from_link: bool = False
+    """Whether the network, and so the author's name, is known only from a link."""
 
     @property
     def is_unproven(self) -> bool:

@@ -6,6 +6,7 @@ Source: ``docs/formats.md``, section "Fetched batches".
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -27,6 +28,8 @@ class BatchSource:
     network: bytes | None
     is_from_link: bool = False
     """Whether only a link names the network. Anybody can make a network, and give its keys any names."""
+    folder: Path | None = None
+    """Where the batch was last fetched to, if that is known. The folder may have been moved since."""
 
 
 class FetchedBatches:
@@ -41,6 +44,7 @@ class FetchedBatches:
         if source.network is not None and self._folder is not None:
             node = without_credentials(source.node)
             content = {"format": FORMAT, "node": node, "network_from_link": source.is_from_link}
+            content |= {} if source.folder is None else {"folder": str(source.folder.absolute())}
             write_durably(
                 self._folder / _file_name(source.batch, source.network), f"{json.dumps(content)}\n".encode()
             )
@@ -59,11 +63,23 @@ class FetchedBatches:
                     return None
             content = json.loads((self._folder / _file_name(batch, network)).read_bytes())
             node, is_from_link = base_url(str(content["node"])), content["network_from_link"] is not False
-            is_known = content["format"] == FORMAT
+            is_known, folder = content["format"] == FORMAT, content.get("folder")
         except (OSError, ValueError, KeyError, TypeError, UsageError):
             return None
-        source = BatchSource(batch=batch, node=node, network=network, is_from_link=is_from_link)
+        source = BatchSource(
+            batch=batch,
+            node=node,
+            network=network,
+            is_from_link=is_from_link,
+            folder=Path(folder) if isinstance(folder, str) else None,
+        )
         return source if is_known else None
+
+    def __iter__(self) -> Iterator[BatchSource]:
+        for path in () if self._folder is None else sorted(self._folder.glob("*-*.json")):
+            batch, network = map(parse_hash, path.stem.split("-", 1))
+            if batch and network and (source := self.find(batch, network)) is not None:
+                yield source
 
     def complete(self, start: str, network: bytes | None) -> bytes | None:
         """Return the id of the only fetched batch, of `network` if given, that starts with these hex digits."""

@@ -3,7 +3,9 @@
 A node or network that the user names for this call comes first. Then comes a link, or what was remembered when the
 batch was fetched, and last the environment and the data directory's genesis file.
 
-The network of a link is trusted for that one batch. Only the user's own node gets the user's token.
+The network of a link is trusted for that one batch, where a registration or a proof file names it. It never holds
+for other images, because anybody can register any hash on a network of their own.
+Only the user's own node gets the user's token.
 """
 
 from __future__ import annotations
@@ -109,6 +111,13 @@ class NodeAndNetwork:
             return None
         return replace(source, is_from_link=False)
 
+    def of_proof(self, batch: bytes, network: bytes) -> Self:
+        """Return the trust for a proof file that names this batch and network. It holds for no other proof."""
+        if network == self.trusted or self.source is not None:
+            return self
+        source = self.recorded(batch, network)
+        return self if source is None else replace(self, trusted=network, source=source)
+
     async def remembered(self, batch: bytes, network: bytes | None) -> BatchSource | None:
         """Return the `recorded` source with a node that answers for its network. Raise ClientError if none does."""
         source = await in_thread(self.recorded, batch, network)
@@ -139,7 +148,7 @@ class NodeAndNetwork:
         advice = "name another node of the batch's network with --api"
         async with self.of(source) as there:
             try:
-                found = (await there.node.status()).network_id
+                found = (await there.node.persistent().status()).network_id
             except ClientError as error:
                 if source.node != self.node.api:
                     is_refused = isinstance(error, RefusedError)

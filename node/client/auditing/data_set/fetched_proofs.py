@@ -1,0 +1,84 @@
+"""Finds the proof files that can stand in for a node: those inside a data set, and those of fetched batches.
+
+Nothing here is verified. The results only say which files are worth verifying.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence
+from .....consensus.base.errors import DecodeError
+from .....media.dataset.layout import PROOF_FILE
+from .....media.dataset.reader import open_data_set
+from .....media.errors import ExplainedError
+from .....media.files.file_sources import read_path
+from .batch_proofs import named_by
+from .image_stream import decode_entries
+
+if TYPE_CHECKING:
+    from .....media.dataset.reader import Contents
+    from ..trust.fetched_batches import FetchedBatches
+
+KeyT = TypeVar("KeyT")
+
+
+def proofs_inside(contents: Contents) -> dict[tuple[bytes, bytes], BatchEvidence]:
+    """Return the well-formed proofs among these files, by the ids of the batch and the network that they name."""
+    found = {}
+    for name in contents.proof_files():
+        with suppress(ExplainedError, DecodeError):
+            evidence = BatchEvidence.decode(contents.read(name, MAX_BATCH_PROOF_BYTES))
+            if (named := named_by(evidence)) is not None:
+                found[named] = evidence
+    return found
+
+
+def with_images_in(contents: Contents, proofs: Mapping[KeyT, BatchEvidence]) -> list[KeyT]:
+    """Return the keys of those proofs whose batches have any image of these contents. This blocks."""
+    waiting = {
+        key: {digest for part in proof.parts for digest in part.records.pixel_hashes()}
+        for key, proof in proofs.items()
+    }
+    if waiting:
+        contents.scan()
+        for item in decode_entries(contents.entries(), ""):
+            digest = None if item.image is None else item.image.digest
+            waiting = {key: digests for key, digests in waiting.items() if digest not in digests}
+            if not waiting:
+                break
+    return [key for key in proofs if key not in waiting]
+
+
+def proofs_for(path: Path, fetched: FetchedBatches, *, but_network: bytes | None = None) -> list[Path] | None:
+    """Return the proof files that `verify` needs for an image or a data set, or None if none are at hand.
+
+    The list is empty if the data set holds its proofs. Otherwise it has those of the fetched batches that the images
+    are from, except for batches on the network `but_network`.
+    """
+    candidates = dict(_fetched_proofs(fetched, path, but_network))
+    with suppress(ExplainedError), open_data_set(path) as data_set:
+        contents = data_set.divide(())[1]
+        if proofs_inside(contents):
+            return []
+        return with_images_in(contents, candidates) or None
+    return None
+
+
+def _fetched_proofs(
+    fetched: FetchedBatches, near: Path, but_network: bytes | None
+) -> Iterator[tuple[Path, BatchEvidence]]:
+    """Yield a proof file of each fetched batch: where it was written or, after a move, in or around the folders at hand."""
+    sources = {(item.batch, item.network): item for item in fetched if item.network != but_network}
+    folders = [item.folder for item in sources.values() if item.folder is not None]
+    files = [folder / PROOF_FILE for folder in (*folders, *near.absolute().parents[:2])]
+    for file in (*files, *sorted(Path().glob(f"*/{PROOF_FILE}"))) if sources else ():
+        with suppress(ExplainedError, DecodeError, OSError):
+            if sources and file.is_file():
+                evidence = BatchEvidence.decode(read_path(str(file), MAX_BATCH_PROOF_BYTES))
+                named = named_by(evidence)
+                if named is not None and sources.pop(named, None) is not None:
+                    yield file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file, evidence
