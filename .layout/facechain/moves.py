@@ -1024,7 +1024,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "gan.clusters.feature_space": {"FEW": "MIN_ROWS_PER_COMPONENT"},
     "gan.clusters.kmeans": {"Backend": "KMeansBackend"},
-    "gan.data.csv_tables": {"Row": "CsvRow"},
+    "gan.data.csv_tables": {
+        "Row": "CsvRow",
+        "DELIMITERS": "media.files.text_tables:DELIMITERS",
+        "TITLE_ROWS": "media.files.text_tables:TITLE_ROWS",
+    },
     "gan.data.dataset_comparison": {
         "UNDECISIVE": "IGNORED_DATASET_KEYS",
         "find_fault": "describe_split_fault",

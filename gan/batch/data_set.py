@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ...consensus.base.hashing import sha256, tagged_hash
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
 from ...media.dataset.label_digest import LabelHashes
 from ...media.dataset.layout import BATCH_FILE, HASHES_FILE, IMAGES, METADATA_FILE, PUBLISHED_LABELS_FILE
@@ -19,7 +20,7 @@ from ...media.errors import FileRejected
 from ...media.files.atomic_write import write_file
 from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, image_name
-from ..json_files import canonical_json, read_document
+from ..json_files import canonical_json
 from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
 from .folder import BatchFacts, EncodedImages
 from .folder_labels import SOURCE
@@ -107,13 +108,15 @@ def _meanings(columns: Mapping[str, Column], options: ProduceOptions) -> dict[st
 
 def write_title(folder: Path, title: str | None) -> None:
     """Give a complete batch folder this title, or none: in its clustering stage, its card and its Croissant file."""
-    batch = dict(read_document(folder / BATCH_FILE) or {})
-    for stage in batch.get("stages", ()):
-        details = dict(stage["details"])
-        if stage["label"] == batch["clustering"] and details.pop(TITLE_DETAIL, None) != title:
-            stage["details"] = make_details(details if title is None else details | {TITLE_DETAIL: title})
-            set_title(folder, title, None)
-            write_file(folder / BATCH_FILE, canonical_json(batch))
+    if not (folder / BATCH_FILE).is_file():
+        return
+    batch = read_batch_file(folder / BATCH_FILE)
+    stage = batch.own_stage("clustering")
+    details = {} if stage is None else dict(stage["details"])
+    if stage is not None and details.pop(TITLE_DETAIL, None) != title:
+        stage["details"] = make_details(details if title is None else details | {TITLE_DETAIL: title})
+        set_title(folder, title, None)
+        write_file(folder / BATCH_FILE, canonical_json(batch.content))
 
 
 def check_publishable(source: ImageFolder, count: int) -> None:

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...consensus.image_records import Record, Records
+from ...media.dataset.batch_file import FORMAT
 from ...media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
 from ...media.files.atomic_write import Durability, write_file
 from ...media.pixels.perceptual_hashing import perceptual_hashes
@@ -33,7 +34,6 @@ from ..faces.generation import (
 from ..json_files import canonical_json
 from ..provenance_records import StageRecord, extend
 
-FORMAT = "facechain-batch-1"
 THREADED_PIXELS = 128 * 128
 """Smaller images are encoded on one thread, because they take less time than handing them to another."""
 

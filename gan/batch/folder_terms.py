@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import PurePosixPath
 
 from ...consensus.audit.model_terms import CELEBA_TERMS
+from ...media.dataset.batch_file import parse_batch_file
 from ...media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
 from ...media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
 from ..data.csv_tables import read_text
@@ -22,7 +22,7 @@ def terms_in(file: File) -> str | None:
     name = PurePosixPath(file.path).name
     with suppress(ProducerError, KeyError, TypeError, ValueError, RecursionError):
         if name in {BATCH_FILE, STAGE_FILE}:
-            stages = json.loads(file.read(DOCUMENT_BYTES_MAX))["stages"]
+            stages = parse_batch_file(file.read(DOCUMENT_BYTES_MAX), file.path).stages
             return recorded_terms(tuple(map(StageRecord.from_json, stages)))
         if name == REGISTRATION_FILE:
             registration = parse_registration(read_text(file, FILE_BYTES_MAX), file.path)

@@ -13,13 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, IMAGES
 from ...media.errors import FileRejected
 from ...media.formats.chunks import png_chunks
 from ...media.portraits.recipe import PORTRAITS_SHA256
 from ..errors import ProducerError
-from ..json_files import read_document
-from ..provenance_records import StageRecord
 
 if TYPE_CHECKING:
     from .description import BatchDescription
@@ -54,15 +53,15 @@ def loss_of_planned(description: BatchDescription) -> str | None:
 def read_contents(folder: Path, seeds: SeedStore) -> BatchContents:
     """Find out how a folder's images could be made again. Of a damaged folder, nothing is assumed."""
     with suppress(OSError, ProducerError, FileRejected, KeyError, TypeError, ValueError, StopIteration):
-        batch = read_document(folder / BATCH_FILE) or {}
-        details = dict(item for stage in batch["stages"] for item in StageRecord.from_json(stage).details)
+        batch = read_batch_file(folder / BATCH_FILE)
         image = next((folder / IMAGES).glob("[0-9]*.png")).read_bytes()
         loss = _loss(
-            is_portraits=details.get("checkpoint_sha256") == PORTRAITS_SHA256.hex(),
-            names_other_model=all(stage["label"] != batch["model"] for stage in batch["stages"]),
+            is_portraits=batch.details("checkpoint_sha256")[-1:] == [PORTRAITS_SHA256.hex()],
+            names_other_model=batch.own_stage("model") is None,
             is_marked=any(chunk.name == b"caBX" for chunk in png_chunks(image)),
         )
-        seed = seeds.private_seed(bytes.fromhex(details.get("seed_commitment", "")))
+        commitments = batch.details("seed_commitment") or [""]
+        seed = seeds.private_seed(bytes.fromhex(commitments[-1]))
         return BatchContents(loss=loss, is_seed_kept=seed is not None)
     return BatchContents(loss="the images of a damaged folder", is_seed_kept=False)
 

@@ -26,6 +26,7 @@ from typing import Final, Generic, TypeVar
 from ...consensus.base.errors import DecodeError
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import Records
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
 from ...media.errors import FileRejected, SigningError
 from ...media.files.atomic_write import Durability, write_file
@@ -330,7 +331,7 @@ class ProducerNode(Generic[ReceiptT]):
 
 def _device(folder: Path) -> str | None:
     with suppress(ProducerError, KeyError, TypeError):
-        for stage in map(StageRecord.from_json, (read_document(folder / BATCH_FILE) or {})["stages"]):
+        for stage in map(StageRecord.from_json, read_batch_file(folder / BATCH_FILE).stages):
             if stage.stage_type is StageType.GENERATION:
                 return dict(stage.details).get("device")
     return None

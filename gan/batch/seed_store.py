@@ -18,11 +18,10 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.statement import seed_commitment
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE
 from ...media.files.atomic_write import Durability, sync_folder, write_file
 from ..errors import ConfigError, ProducerError
-from ..json_files import read_document
-from ..provenance_records import StageRecord
 
 _UNWRITABLE: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}
@@ -119,9 +118,8 @@ class SeedStore:
 def has_private_batch(parent: Path, commitment: bytes) -> bool:
     """Return whether a batch folder in `parent` is private, and has the seed with this commitment."""
     for folder in parent.glob("*"):
-        with suppress(OSError, ProducerError, KeyError, TypeError):
-            batch = read_document(folder / BATCH_FILE) or {}
-            stages = map(StageRecord.from_json, () if batch["public"] else batch["stages"])
-            if any(("seed_commitment", commitment.hex()) in stage.details for stage in stages):
+        with suppress(OSError, ProducerError, KeyError, TypeError, ValueError):
+            batch = read_batch_file(folder / BATCH_FILE)
+            if not batch.is_public and commitment.hex() in batch.details("seed_commitment"):
                 return True
     return False

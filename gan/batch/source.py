@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import Self
 
 from ...consensus.audit.model_terms import joined_terms
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, STAGE_FILE
 from ...media.marks.generator_model import Model
 from ..errors import ConfigError, ProducerError
 from ..faces.generation import AnyGenerator, draws_portraits
 from ..faces.load_generator import find_built_in
 from ..faces.training_framing import training_crop, training_digest
-from ..json_files import read_document
 from ..provenance_records import StageRecord, terms_of, training_record
 from .build_release_filter import RecognizerFiles, ReferenceFaces
 from .image_folder import ImageFolder
@@ -113,7 +113,6 @@ class BatchSource:
 def _holds_portraits(images: Path) -> bool:
     """Return whether `generate` or `produce` filled this folder from a portrait generator."""
     for path in (images / STAGE_FILE, images.parent / BATCH_FILE):
-        with suppress(ProducerError, KeyError, TypeError):
-            stages = map(StageRecord.from_json, (read_document(path) or {})["stages"])
-            return any("sampling" in dict(stage.details) for stage in stages)
+        with suppress(ProducerError, KeyError, TypeError, ValueError):
+            return bool(read_batch_file(path).details("sampling"))
     return False

@@ -6,7 +6,6 @@ encoding, such as a legacy code page, is rejected with the line number and a rem
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import re
@@ -15,29 +14,15 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
+from ...media.files.text_tables import SAMPLE_BYTES, CsvRows, Dialect, detect_dialect, detect_encoding
 from ..errors import DatasetError
 from .list_files import File
 
 MAX_TABLE_BYTES: Final = 2**30
 MAX_LINE_CHARACTERS: Final = 2**20
-SAMPLE_BYTES: Final = 2**16
-"""Number of bytes at the start of a table that are searched for its header."""
-
-TITLE_ROWS: Final = 20
-"""Maximum number of rows that may precede a table's header row."""
 
 SHOWN_BYTES: Final = 40
 """Number of bytes that an error message shows on each side of an undecodable byte."""
-
-DELIMITERS: Final = (",", ";", "\t", "|")
-_BYTE_ORDER_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-"""Byte-order marks and their encodings. UTF-32 precedes UTF-16, because its mark starts with the same bytes."""
 
 _ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
 """Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
@@ -69,13 +54,6 @@ class CsvRow:
         return next((self.cells[name] for name in names if name in self.cells), "")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Dialect:
-    encoding: str
-    delimiter: str
-    titles: int
-
-
 def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
     """Return the rows below the first line that `is_header` accepts, or None if there is no such line.
 
@@ -88,7 +66,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[CsvRow] | None:
         )
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
-    form = _detect_dialect(sample, is_header)
+    form = detect_dialect(sample, lambda cells: is_header(frozenset(map(_column, cells))))
     return None if form is None else _rows(file, form)
 
 
@@ -121,7 +99,7 @@ def read_text(file: File, max_bytes: int) -> str:
         DatasetError: the file is too large, or is not valid in the detected encoding.
     """
     data = file.read(max_bytes)
-    encoding = _encoding(data)
+    encoding = detect_encoding(data)
     try:
         return data.decode(encoding)
     except UnicodeDecodeError as error:
@@ -132,33 +110,8 @@ def first_line(file: File) -> str:
     """Return a file's first line, for the error message when a table lacks the expected columns."""
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
-    lines = sample.decode(_encoding(sample), "replace").split("\n", 1)
+    lines = sample.decode(detect_encoding(sample), "replace").split("\n", 1)
     return lines[0].strip()
-
-
-def _encoding(sample: bytes) -> str:
-    """Detect an encoding from a byte-order mark or from the zero bytes of UTF-16. The default is UTF-8."""
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if sample.startswith(mark):
-            return encoding
-    start = sample[:64]
-    if start[1::2].count(0) > len(start) // 4:
-        return "utf-16-le"
-    return "utf-16-be" if start[::2].count(0) > len(start) // 4 else "utf-8"
-
-
-def _detect_dialect(sample: bytes, is_header: IsHeader) -> _Dialect | None:
-    encoding = _encoding(sample)
-    text = codecs.getincrementaldecoder(encoding)("replace").decode(sample)
-    for delimiter in DELIMITERS:
-        reader = csv.reader(io.StringIO(text, newline=None), delimiter=delimiter, skipinitialspace=True)
-        try:
-            for titles, cells in zip(range(TITLE_ROWS + 1), reader, strict=False):
-                if is_header(frozenset(map(_column, cells))):
-                    return _Dialect(encoding=encoding, delimiter=delimiter, titles=titles)
-        except csv.Error:
-            continue
-    return None
 
 
 def _column(name: str) -> str:
@@ -180,27 +133,24 @@ def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
             yield line
 
 
-def _rows(file: File, form: _Dialect) -> Iterator[CsvRow]:
+def _rows(file: File, form: Dialect) -> Iterator[CsvRow]:
     with file.open() as opened:
         text = _lines(file, opened, form.encoding)
-        reader = csv.reader(text, delimiter=form.delimiter, skipinitialspace=True, strict=True)
+        reader = CsvRows(text, form, strict=True)
         try:
-            for _ in range(form.titles):
-                next(reader)
-            columns = tuple(map(_column, next(reader)))
+            rows = iter(reader)
+            columns = tuple(map(_column, next(rows)))
             named = max((number for number, name in enumerate(columns, 1) if name), default=0)
-            for cells in reader:
+            for cells in rows:
                 if any(values := tuple(map(_plain, cells))):
                     by_column = dict(zip(columns, values, strict=False))
-                    yield CsvRow(
-                        line=reader.line_num, cells=by_column, surplus=values[named:], headings=columns
-                    )
+                    yield CsvRow(line=reader.line, cells=by_column, surplus=values[named:], headings=columns)
         except UnicodeDecodeError as error:
             raise _unreadable(file, form.encoding) from error
         except csv.Error as error:
-            raise DatasetError(
-                f"{file.path} line {reader.line_num} cannot be read as CSV: {error}"
-            ).with_values(expected="CSV in UTF-8", got=str(error)) from error
+            raise DatasetError(f"{file.path} line {reader.line} cannot be read as CSV: {error}").with_values(
+                expected="CSV in UTF-8", got=str(error)
+            ) from error
 
 
 def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
 
+from ...media.files.text_tables import json_rows
 from ..errors import DatasetError
 from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
 from .identities import PERSON_COLUMNS
@@ -140,15 +141,13 @@ def _file_column(columns: Columns) -> str:
 
 
 def _json_rows(file: File) -> Iterator[tuple[int, Cells]]:
-    for number, line in enumerate(re.split(r"\r\n?|\n", read_text(file, MAX_TABLE_BYTES)), 1):
-        if text := line.strip("\ufeff\x1a \t"):
-            try:
-                cells = json.loads(text, parse_constant=_finite, parse_float=_finite).items()
-            except (ValueError, RecursionError, AttributeError) as error:
-                raise DatasetError(
-                    f"{file.path} line {number} is not a JSON object", hint="write one object on each line"
-                ) from error
-            yield number, {name.strip().lower(): value for name, value in cells}
+    text = read_text(file, MAX_TABLE_BYTES)
+    for number, _, cells in json_rows(text, parse_constant=_finite, parse_float=_finite):
+        if cells is None:
+            raise DatasetError(
+                f"{file.path} line {number} is not a JSON object", hint="write one object on each line"
+            )
+        yield number, {name.strip().lower(): value for name, value in cells.items()}
 
 
 def _finite(text: str) -> float | None:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.dataset.layout import MANIFEST_FILE, METADATA_FILE, STAGE_FILE
+from ...media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE
 from ...media.dataset.people import PERSON, PERSON_ID
 from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import write_file
@@ -88,7 +88,7 @@ def _is_stage_file(path: Path, stages: Mapping[str, Any]) -> bool:
 def _is_manifest(path: Path, stages: Mapping[str, Any]) -> bool:
     if generation := _generation(stages):
         return bool(generation["artifact"] == _hash_of_file(path))
-    if (path.parent / "batch.json").exists():  # `produce` writes the same kind of manifest
+    if (path.parent / BATCH_FILE).exists():  # `produce` writes the same kind of manifest
         return False
     content = json.loads(data := path.read_bytes())
     return data == canonical_json({"format": MANIFEST_FORMAT, "objects": content["objects"]})

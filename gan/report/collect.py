@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ...consensus.enums_and_permissions import StageType
+from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import (
     BATCH_FILE,
     CLUSTERING_FOLDER,
@@ -145,8 +146,8 @@ def gather(sources: Sources) -> ReportData:
     _check_folders(sources)
     folder = sources.evaluation if sources.evaluation is not None else run
     document = read_document(folder / REPORT_FILE)
-    batch_json = read_document(batch / BATCH_FILE) if batch is not None else None
-    made = () if batch_json is None else tuple(map(StageRecord.from_json, batch_json["stages"]))
+    described = None if batch is None else read_batch_file(batch / BATCH_FILE, ReportError)
+    made = () if described is None else tuple(map(StageRecord.from_json, described.stages))
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
     stats = read_stats(run)
@@ -156,7 +157,7 @@ def gather(sources: Sources) -> ReportData:
         dataset=read_document(run / DATASET_FILE),
         cost=_cost(stats, sources.watts),
         evaluation=document,
-        batch=batch_json,
+        batch=None if described is None else described.content,
         ablation=None if sources.ablation is None else read_document(sources.ablation / ABLATION_FILE),
         expressions=expressions(batch) if batch is not None else None,
         mined=sources.mined,

@@ -19,7 +19,8 @@ from typing import Final
 
 from ..errors import FileRejected
 from ..files.file_sources import LEADS_OUT
-from ..files.text_decoding import decode_text, unreadable_byte
+from ..files.text_decoding import unreadable_byte
+from ..files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
 from .table import FILE_NAME
 
 TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")
@@ -33,10 +34,9 @@ FILE_COLUMNS: Final = (
     "filepath",
     "image",
     "image_name",
+    "image_id",
 )
 """The columns that may name a row's file, in order of preference."""
-HEADING_LINES_MAX: Final = 10
-"""How far down a CSV file its heading is looked for, since a title may come first."""
 
 SIDECARS: Final = "*.json"
 """How an answer names all JSON files beside images."""
@@ -238,52 +238,38 @@ def _structures(value: object) -> Iterator[Mapping[str, object]]:
 
 def _decoded(name: str, data: bytes) -> str:
     try:
-        return decode_text(data)
+        return data.decode(detect_encoding(data))
     except UnicodeDecodeError as error:
         raise FileRejected(f"{name} has the unreadable {unreadable_byte(error)}") from error
 
 
 def _json_rows(name: str, data: bytes) -> Iterator[tuple[Mapping[str, object] | None, str]]:
     """Yield each row with its line, or None with the reason why a line is no row."""
-    for number, line in enumerate(_decoded(name, data).split("\n"), 1):
-        if not line.strip():
-            continue
-        try:
-            row = json.loads(line)
-        except (ValueError, RecursionError):
-            row = None
-        if isinstance(row, dict):
-            yield row, line
-        else:
-            yield None, f"line {number} of {name} is not a JSON object with a {FILE_NAME}"
+    for number, line, row in json_rows(_decoded(name, data)):
+        yield row, f"line {number} of {name} is not a JSON object with a {FILE_NAME}" if row is None else line
 
 
 def _csv_rows(data: bytes) -> Iterator[tuple[Mapping[str, object], None]]:
+    dialect = detect_dialect(data, lambda cells: not set(FILE_COLUMNS).isdisjoint(map(_column, cells)))
+    if dialect is None:
+        raise FileRejected(f"it has no column {FILE_NAME}")
     try:
-        text = io.StringIO(decode_text(data))
+        text = data.decode(dialect.encoding)
     except UnicodeDecodeError:
-        text = io.StringIO(data.decode("cp1252", "replace"), newline=None)  # as Excel saves it
+        text = data.decode("cp1252", "replace")  # as Excel saves it
     try:
-        delimiter, names = _heading(text)
-        for cells in csv.reader(text, delimiter=delimiter, skipinitialspace=True):
+        rows = iter(CsvRows(io.StringIO(text, newline=None), dialect, strict=False))
+        names = list(map(_column, next(rows, [])))
+        if names.count(FILE_NAME) > 1:
+            raise FileRejected(f"it has more than one column {FILE_NAME}")
+        # A second column of the same name must not hide the first.
+        names = [f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)]
+        for cells in rows:
             if any(cell.strip() for cell in cells):
                 yield {name: cell.strip() for name, cell in zip(names, cells, strict=False) if name}, None
     except csv.Error as error:
         raise FileRejected(f"it is not valid CSV ({error})") from error
 
 
-def _heading(text: io.StringIO) -> tuple[str, list[str]]:
-    """Read up to the heading, and return the separator and the names of the columns."""
-    for _ in range(HEADING_LINES_MAX):
-        line = text.readline()
-        for delimiter in sorted(",;\t|", key=line.count, reverse=True):
-            cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
-            names = ["_".join(cell.lower().split()) for cell in cells]
-            if not set(FILE_COLUMNS).isdisjoint(names):
-                if names.count(FILE_NAME) > 1:
-                    raise FileRejected(f"it has more than one column {FILE_NAME}")
-                # A second column of the same name must not hide the first.
-                return delimiter, [
-                    f"{name}_{at}" if name in names[:at] and name else name for at, name in enumerate(names)
-                ]
-    raise FileRejected(f"it has no column {FILE_NAME}")
+def _column(heading: str) -> str:
+    return "_".join(heading.lower().split())

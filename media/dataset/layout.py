@@ -8,7 +8,6 @@ Source: ``docs/formats.md``, section "Batch folder".
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import Final
 from ..errors import FileRejected
 from ..files.file_names import is_system_file
 from ..files.file_sources import Source, read_path
+from .batch_file import FILE_BYTES_MAX, starts_as_json
 
 IMAGES: Final = "images"
 BATCH_FILE: Final = "batch.json"
@@ -55,7 +55,6 @@ CHARTS: Final = frozenset(
 """The charts that `produce` draws, by their paths in the folder."""
 
 _OWN_FORMAT: Final = b'"facechain-'
-_DESCRIPTION_BYTES_MAX: Final = 2**24
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,9 +74,7 @@ def find_batches(source: Source) -> tuple[BatchLocation, ...]:
     marks = (name.rpartition("/") for name in names if name.endswith((BATCH_FILE, REGISTRATION_FILE)))
     prefixes = {folder + slash for folder, slash, _ in marks if not is_system_file(folder + slash)}
     found = (
-        _recognize(
-            prefix, names.__contains__, lambda name: source.read(name, max_bytes=_DESCRIPTION_BYTES_MAX)
-        )
+        _recognize(prefix, names.__contains__, lambda name: source.read(name, max_bytes=FILE_BYTES_MAX))
         for prefix in sorted(prefixes)
     )
     return tuple(filter(None, found))
@@ -88,7 +85,7 @@ def batch_at(folder: Path) -> BatchLocation | None:
     return _recognize(
         "",
         lambda name: (folder / name).is_file(),
-        lambda name: read_path(str(folder / name), _DESCRIPTION_BYTES_MAX),
+        lambda name: read_path(str(folder / name), FILE_BYTES_MAX),
     )
 
 
@@ -123,15 +120,6 @@ def _recognize(prefix: str, has: Callable[[str], bool], read: Callable[[str], by
     is_registered = _OWN_FORMAT in content(REGISTRATION_FILE)
     if has(prefix + BATCH_FILE):
         is_certain = is_registered or has(prefix + RECORDS_FILE) or _OWN_FORMAT in content(BATCH_FILE)
-        if is_certain or not _is_json(content(BATCH_FILE)):
+        if is_certain or not starts_as_json(content(BATCH_FILE)):
             return BatchLocation(prefix=prefix, is_produced=True, is_certain=is_certain)
     return BatchLocation(prefix=prefix, is_produced=False) if is_registered else None
-
-
-def _is_json(description: bytes) -> bool:
-    """Return whether a file starts with an intact value, as JSON and JSON Lines do."""
-    try:
-        json.JSONDecoder().raw_decode(description.decode("ascii", "ignore").lstrip())
-    except (ValueError, RecursionError):
-        return False
-    return True

@@ -11,6 +11,7 @@ from ..errors import FileRejected
 from ..files.atomic_write import staged
 from ..files.bounded_read import read_file
 from ..files.text_decoding import decode_text, unreadable_byte
+from ..files.text_tables import json_rows
 from ..formats.identification import IMAGE_SUFFIXES
 from .layout import IMAGES, METADATA_FILE
 
@@ -36,14 +37,8 @@ def encode_rows(rows: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
 def read_metadata(folder: Path) -> Iterator[dict[str, object]]:
     """Yield the rows of a folder's table, or none if it has no table. Raises FileRejected if that is malformed."""
     path = folder / METADATA_FILE
-    for number, line in enumerate((read_text(path, TABLE_BYTES_MAX) or "").split("\n"), 1):
-        if not line.strip():
-            continue
-        try:
-            row = json.loads(line)
-        except (ValueError, RecursionError):
-            row = None
-        if not isinstance(row, dict) or not isinstance(row.get(FILE_NAME), str):
+    for number, _, row in json_rows(read_text(path, TABLE_BYTES_MAX) or ""):
+        if row is None or not isinstance(row.get(FILE_NAME), str):
             raise FileRejected(f"line {number} of {path} is not a JSON object with a {FILE_NAME}")
         yield row
 

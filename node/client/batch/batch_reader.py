@@ -7,7 +7,6 @@ against the results. torch is not needed.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ....consensus.base.hashing import sha256
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.dataset import layout
+from ....media.dataset.batch_file import FORMAT, parse_batch_file
 from ....media.dataset.layout import (
     BATCH_FILE,
     MANIFEST_FILE,
@@ -43,7 +43,6 @@ from .watermark_seeds_and_numbers import find_numbers, indices_of
 if TYPE_CHECKING:
     from ....media.marks.generator_model import Model
 
-FORMAT: Final = "facechain-batch-1"
 STAGES_FORMAT: Final = "facechain-stages-1"
 IMAGES: Final = f"{layout.IMAGES}/"
 SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, layout.METADATA_FILE})
@@ -467,16 +466,5 @@ def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
 
 
 def _json(source: Source, name: str, expected_format: str) -> dict[str, Any]:
-    what = source.describe(name)
-    try:
-        content = json.loads(source.read(name, max_bytes=JSON_BYTES_MAX))
-    except (ValueError, RecursionError) as error:
-        raise BatchRejected(f"{what} is not valid JSON: {error}").with_values(
-            expected="JSON", got=str(error)
-        ) from error
-    found = content.get("format") if isinstance(content, dict) else None
-    if not isinstance(content, dict) or found != expected_format:
-        raise BatchRejected(
-            f"{what} has the format {str(found)[:80]}, but must have {expected_format}"
-        ).with_values(expected=f"format {expected_format}", got=str(found)[:80])
-    return content
+    data = source.read(name, max_bytes=JSON_BYTES_MAX)
+    return parse_batch_file(data, source.describe(name), BatchRejected, format_name=expected_format).content
