@@ -162,6 +162,14 @@ def check_batch(history, client, command, number):
     assert client.audit_batch(batch.folder, regenerate=False).exit_code == (7 if expected else 0)
 
 
+def check_list(history, command):
+    entries = {entry["id"]: entry for entry in command("list")[1][0]["data_sets"]}
+    for number, batch in enumerate(history.batches):
+        entry, withdrawn = entries[batch.parts[0].hex()], history.withdrawn_in(number)
+        assert entry["removed_images"] == len(withdrawn | history.erased_in(number)), number
+        assert (entry["result"] == "withdrawn") is (len(withdrawn) == len(batch.files)), number
+
+
 def check_form(history, command, number, form):
     """The author's own folder, with its withdrawn images, in another form. Loose images are judged by their pixels."""
     batch, proofs = history.batches[number], [f"{other}.fcproof" for other in range(len(history.batches))]
@@ -202,9 +210,11 @@ def test_commands_agree_after_random_withdrawals(history, client, command, seed)
     client.ask(lambda api: api.put_objects(files))
     for number, batch in enumerate(history.batches):
         assert client.fetch(batch.parts[0], Path(f"early{number}")).is_complete
+    check_list(history, command)
     for _ in range(6):
         history.act(rng)
     checkpoint(history.node)
+    check_list(history, command)
     for index in range(max(SIZES)):
         check_pixels(history, command, index)
     for number in range(len(SIZES)):
@@ -223,3 +233,14 @@ def test_withdrawal_in_a_batch_beyond_the_registrations_that_an_audit_reads(hist
     put(history.node, Retract(target=last, record=1, reason="blurred"))
     assert client.fetch(last, folder).withdrawn == ("00000001",)
     assert client.audit_batch(folder).is_proven
+
+
+def test_list_marks_a_batch_whose_images_are_all_withdrawn_in_an_earlier_one(history, command):
+    history.add(3, PRODUCER)
+    history.add(2, SUBMITTER)
+    put(history.node, Retract(target=history.batches[0].parts[0], record=None, reason="wrong"), key=PRODUCER)
+    entries = command("list")[1][0]["data_sets"]
+    assert [(entry["result"], entry["removed_images"]) for entry in entries] == [
+        ("withdrawn", 2),
+        ("withdrawn", 3),
+    ]

@@ -29,6 +29,7 @@ from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
 from ...proofs.file_serving_status import FileStates
+from ...proofs.repeated_images import RepeatedImages
 from ...proofs.revocation_status import RevocationReader
 from .batched_store_reads import GroupedReads
 from .error_responses import try_again
@@ -126,6 +127,7 @@ class ChainSnapshot:
     commitments: WatermarkIndex = field(default_factory=WatermarkIndex)
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
+    repeated: RepeatedImages = field(default_factory=RepeatedImages)
     catalogue: Catalogue = field(default_factory=Catalogue)
     proposals: TipCache = field(default_factory=TipCache)
     hidden_text: HiddenTextIndex = field(default_factory=HiddenTextIndex)
@@ -199,6 +201,7 @@ class SnapshotReader:
         self.batches = BatchCache()
         self._hashes = HashIndex()
         self._files = FileStates()
+        self._repeated = RepeatedImages()
         self.catalogue = chain.catalogue
         self._proposals = TipCache()
         self.running = 0
@@ -299,6 +302,7 @@ class SnapshotReader:
                 commitments=self.catalogue,
                 hashes=self._hashes,
                 files=self._files,
+                repeated=self._repeated,
                 catalogue=self.catalogue,
                 proposals=self._proposals,
                 hidden_text=self._hidden_text,

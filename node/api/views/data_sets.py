@@ -15,12 +15,14 @@ from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.statement import BatchHeader
+from ....consensus.withhold_or_erase_requests import FileState
 from ....media.dataset.built_in_models import facts_of
 from ...image_store.label_status import is_any_withdrawn
 from ...image_store.s3_bucket import StorageUnavailable
 from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ...index.block_index import IndexIncomplete
 from ...index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
+from ...index.chain_index import RecordPlace
 from ...proofs.key_names import names_of
 from ...proofs.related_statements import RelatedStatements
 from ...store.schema import Table
@@ -173,18 +175,38 @@ class DataSetReader:
         return batch.hex()
 
     def _status(self, parts: Sequence[PublishedPart]) -> JsonObject:
-        """As in `fetch`, a batch is withdrawn only if all its parts are."""
-        chain, results, removed = self._snapshot.chain, set(), 0
+        """As in `fetch`, a batch is withdrawn only if all its images are."""
+        results, removed = set(), 0
         for part in parts:
-            results.add(result := self._revocations.result_of_batch(part.id, part.header))
-            named = {*RelatedStatements(chain).withdrawals(part.id), *chain.erasures_of(part.id)}
-            count = part.header.record_count
-            is_whole = result is Result.WITHDRAWN or None in named
-            removed += count if is_whole else sum(index is not None and index < count for index in named)
+            result, count = self._revocations.result_of_batch(part.id, part.header), part.header.record_count
+            withdrawn, gone = (count, count) if result is Result.WITHDRAWN else self._count_removed(part)
+            results.add(Result.WITHDRAWN if withdrawn == count else result)
+            removed += gone
         overall = next(
             item for item in (Result.DISPUTED, Result.VERIFIED, Result.WITHDRAWN) if item in results
         )
         return {"result": overall.value, "removed_images": removed}
+
+    def _count_removed(self, part: PublishedPart) -> tuple[int, int]:
+        """Return how many images of a part are withdrawn, and how many are withdrawn or erased.
+
+        The rule is that of `RevocationReader.in_list`. An image that was not registered before has its own status.
+        """
+        snapshot, chain, count = self._snapshot, self._snapshot.chain, part.header.record_count
+        withdrawn, erased = (
+            set(RelatedStatements(chain).withdrawals(part.id)),
+            set(chain.erasures_of(part.id)),
+        )
+        place = chain.place_of(part.id)
+        repeated = () if place is None else snapshot.repeated.of(chain, snapshot.batches, place)
+        if place is not None and repeated and (opened := snapshot.batches.open(chain, place)) is not None:
+            for index in repeated:
+                record, at = opened.records[index], RecordPlace(place.height, place.index, index)
+                if self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN:
+                    withdrawn.add(index)
+                elif snapshot.files.state(chain, record.file_hash) is FileState.ERASED:
+                    erased.add(index)
+        return _count_named(withdrawn, count), _count_named(withdrawn | erased, count)
 
     def terms(self, header: BatchHeader) -> str | None:
         """Return the terms of use of a batch's images, or None if its registration leaves them open."""
@@ -219,6 +241,11 @@ class DataSetReader:
             return None
         facts = facts_of(model.artifact)
         return None if facts is None else facts.file_bytes
+
+
+def _count_named(positions: set[int | None], count: int) -> int:
+    """Count the images of a part with these positions, among which None stands for all."""
+    return count if None in positions else sum(index is not None and index < count for index in positions)
 
 
 def _stored_sizes(objects: ImageFileStore, digests: Iterable[bytes]) -> list[int]:
