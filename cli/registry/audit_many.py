@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from ...media.dataset.link import is_web_address
-from ...node.client.auditing.data_set.listener import AuditListener
+from ...node.client.auditing.data_set.audit_options import AuditListener
 from ...node.client.base.errors import NotFoundError, UnreachableError
 from ...node.client.base.hash_parsing import parse_short_id
 from ..common.audit_one_image import network_and_trust_store

@@ -10,7 +10,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
-from ...node.client.auditing.data_set.listener import AuditListener
+from ...node.client.auditing.data_set.audit_options import AuditListener
 from ...node.client.auditing.data_set.results import most_severe_code
 from ..common.output import emit, emit_report, say, say_left_out, show
 from ..errors import ExitCode, UsageError

@@ -147,6 +147,7 @@ def gather(sources: Sources) -> ReportData:
     folder = sources.evaluation if sources.evaluation is not None else run
     document = read_document(folder / REPORT_FILE)
     described = None if batch is None else read_batch_file(batch / BATCH_FILE, ReportError)
+    batch_json = None if described is None else described.content
     made = () if described is None else tuple(map(StageRecord.from_json, described.stages))
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
@@ -157,7 +158,7 @@ def gather(sources: Sources) -> ReportData:
         dataset=read_document(run / DATASET_FILE),
         cost=_cost(stats, sources.watts),
         evaluation=document,
-        batch=None if described is None else described.content,
+        batch=batch_json,
         ablation=None if sources.ablation is None else read_document(sources.ablation / ABLATION_FILE),
         expressions=expressions(batch) if batch is not None else None,
         mined=sources.mined,

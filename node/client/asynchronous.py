@@ -236,8 +236,8 @@ class AsyncNodeClient:
         regenerate: bool | None,
         subset: bool = False,
     ) -> Auditor:
+        from .auditing.data_set.audit_options import AuditListener
         from .auditing.data_set.auditor import Auditor
-        from .auditing.data_set.listener import AuditListener
 
         return Auditor(
             trust=self._node_and_network(),

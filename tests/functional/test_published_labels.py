@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -14,9 +15,10 @@ from facechain.node import http_server
 from facechain.node.client import AsyncNodeClient, NodeClient
 from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.commands import output, report
-from support.forms import FORMS
+from support.forms import FORMS, rows_of, samples
 from support.portrait_batches import put
 from support.relay import refusal, relay
+from support.smuggling import as_parquet
 from support.statements import revoke
 from support.submitting import images, serve
 
@@ -320,3 +322,16 @@ def test_rotated_key_registers_a_batch_anew_that_no_longer_counts(batch, keeper,
         keeper.seal(2)
     again = output(capsys, "submit", "--batch", "batch", "--key", "next")
     assert (again["resubmission"], again["objects"]["labels"]) == (False, "held")
+
+
+def test_dates_lists_and_objects_are_compared_by_value_in_parquet(capsys):
+    labels = {"day": "2026-03-01", "points": [[1, 2.5], [3, 4]], "look": {"smile": True}}
+    write_metadata(images(Path("theirs"), 1), [{"file_name": "00000000.png", **labels}])
+    assert produce(Path(), "batch", "--publish-labels") == 0
+    capsys.readouterr()
+    fetch(capsys, submit("batch"))
+    (row,) = rows_of(samples(Path("faces")))
+    row["day"] = datetime.fromisoformat(row["day"])
+    for change, code in (({}, 0), ({"points": [[1, 2.5], [3, 5]]}, 2), ({"look": {"smile": False}}, 2)):
+        Path("a.parquet").write_bytes(as_parquet([row | change]))
+        assert "not checked" not in said(capsys, "audit", "a.parquet", code=code)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ..auditing.trust_store import TrustStore
+from ..auditing.trust.trust_store import TrustStore
 from ..base.errors import CheckFailedError
 from ..submitting.lost_batches import forget_finality
 from ..submitting.outbox import Outbox

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
@@ -24,12 +24,12 @@ from ...batch.batch_rejection import BatchRejected
 from ...submitting.outbox import Outbox
 from ..image.regenerator import RegenerationPolicy
 from ..trust.node_and_network import NodeAndNetwork
+from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
 from .batch_proofs import ProofReader, choose_proof
 from .claimed_batch import find_folder_batch, named_in
 from .fetched_proofs import proofs_inside, with_images_in
-from .listener import AuditListener
 from .loose_check import LooseCheck
 from .results import DataSetAudit
 
@@ -44,13 +44,9 @@ _Found: TypeAlias = "tuple[Contents, RegisteredBatch, BatchSource | None]"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Auditor:
+class Auditor(AuditOptions):
     """Audits batches and data sets. Without a node in `trust`, their batches come from proof files."""
 
-    trust: NodeAndNetwork
-    policy: RegenerationPolicy
-    subset: bool = False
-    """Whether images may be missing or moved."""
     spares_plain_folders: bool = True
     """Whether only the visible images of a data set without batch folders can fail it, as in `audit`.
 
@@ -58,8 +54,6 @@ class Auditor:
     """
     proofs: Sequence[Path | bytes] = ()
     """The proof files that the user named, or their bytes."""
-    headers: Path | None = None
-    listener: AuditListener = field(default_factory=AuditListener)
 
     async def audit_data_set(self, path: Path) -> DataSetAudit:
         """Audit a folder, an archive, or a Parquet or Arrow file.

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from .....media.dataset.reader import Contents
     from ..image.image_reading import AuditedImage
     from ..image.regeneration_result import Reproduction
-    from .auditor import Auditor
+    from .audit_options import AuditOptions
 
 _PROBLEMS: Final = {
     Result.FAILED: ImageProblem.INVALID,
@@ -49,14 +49,14 @@ _PROBLEMS: Final = {
 }
 
 
-async def check_batch(auditor: Auditor, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
+async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
     """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
     files = None
     if folder is not None:
-        files = await in_thread(partial(BatchMatcher, folder, batch, subset=auditor.subset))
-        await files.find_published_labels(auditor.trust.client)
-    with Regenerator(auditor.trust.client, auditor.policy) as regenerator:
-        return await _BatchCheck(auditor, batch, regenerator, files).run()
+        files = await in_thread(partial(BatchMatcher, folder, batch, subset=options.subset))
+        await files.find_published_labels(options.trust.client)
+    with Regenerator(options.trust.client, options.policy) as regenerator:
+        return await _BatchCheck(options, batch, regenerator, files).run()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,13 +74,13 @@ class _BatchCheck:
 
     def __init__(
         self,
-        auditor: Auditor,
+        options: AuditOptions,
         batch: RegisteredBatch,
         regenerator: Regenerator,
         files: BatchMatcher | None,
     ) -> None:
-        self._auditor = auditor
-        self._trust = auditor.trust
+        self._options = options
+        self._trust = options.trust
         self._batch = batch
         self._regenerator = regenerator
         self._files = files
@@ -120,7 +120,7 @@ class _BatchCheck:
             is_misnamed=False,
             withdrawals_proven=self._trust.client is not None and not counts["withdrawals not proven"],
             is_list_true=not counts["listed wrongly"],
-            is_subset=self._auditor.subset,
+            is_subset=self._options.subset,
             source=self._trust.source,
         )
 
@@ -140,7 +140,7 @@ class _BatchCheck:
             causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),
         )
-        proofs = ProofReader(trust=self._trust, headers=self._auditor.headers)
+        proofs = ProofReader(trust=self._trust, headers=self._options.headers)
         reason = why_not_exact(found, contents, self._not_bare, proofs)
         others = () if reason is None else contents.uncompared_files(labels.tables, not_checked)
         return replace(found, why_not_exact=reason, not_compared=others)
@@ -171,7 +171,7 @@ class _BatchCheck:
         """Yield the absent images. Of a subset, which may lack any, only those count that are said to be gone."""
         for stem, member in files.members.items():
             if stem not in files.found and (
-                not self._auditor.subset or member.is_withdrawn or member.is_erased
+                not self._options.subset or member.is_withdrawn or member.is_erased
             ):
                 yield _Job(member=member)
 
@@ -179,13 +179,13 @@ class _BatchCheck:
         self, jobs: Iterator[_Job], check: Callable[[_Job], Awaitable[Audited | None]]
     ) -> None:
         files = self._files
-        total = len(self._batch) if files is None or not self._auditor.subset else len(files.contents)
+        total = len(self._batch) if files is None or not self._options.subset else len(files.contents)
         async with aclosing(map_ahead(check, self._asked(jobs))) as results:
             async for item in results:
                 if item is not None:
                     self._report(item)
                 self._counts["done"] += 1
-                self._auditor.listener.progress(self._counts["done"], total)
+                self._options.listener.progress(self._counts["done"], total)
 
     async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job, None]:
         """Take the jobs in a thread, since that reads the files, and add the node's answer to each."""
@@ -240,7 +240,7 @@ class _BatchCheck:
         applies = {
             ImageProblem.NOT_REPRODUCED: found.regenerated is False,
             ImageProblem.UNPROVEN: found.error is not None,
-            ImageProblem.MISPLACED: is_moved and not self._auditor.subset,
+            ImageProblem.MISPLACED: is_moved and not self._options.subset,
             ImageProblem.RELABELLED: bool(changed),
             _PROBLEMS.get(audit.result): True,
         }
@@ -262,7 +262,7 @@ class _BatchCheck:
             is_listed if client is None else await is_proven_gone(client, member, asked, self._trust.keeper)
         )
         self._counts.update({"excused": int(is_gone), "listed wrongly": int(is_listed and not is_gone)})
-        if is_gone or self._auditor.subset:
+        if is_gone or self._options.subset:
             return None
         if self._files is not None and (instead := self._files.places.get(member.stem)) is not None:
             self._note(ImageProblem.MISSING, instead)  # that file has a line of its own
@@ -295,7 +295,7 @@ class _BatchCheck:
     def _report(self, item: Audited) -> None:
         prefix = "" if self._files is None else self._files.contents.subject_prefix
         is_from_link = self._trust.source is not None and self._trust.source.is_from_link
-        self._auditor.listener.image(replace(item, name=prefix + item.name, network_from_link=is_from_link))
+        self._options.listener.image(replace(item, name=prefix + item.name, network_from_link=is_from_link))
 
 
 def _pixel_hash_of(job: _Job) -> AuditInput:

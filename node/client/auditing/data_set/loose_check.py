@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from ..image.image_reading import AuditedImage
     from ..trust.fetched_batches import BatchSource
     from ..trust.node_and_network import NodeAndNetwork
-    from .auditor import Auditor
+    from .audit_options import AuditOptions
 
 BATCHES_NAMED: Final = 100
 """Most batches that are downloaded to say whether they are complete. A marking service has one for every few images."""
@@ -55,19 +55,19 @@ class LooseCheck:
     """One audit of the images that are in no batch folder."""
 
     def __init__(
-        self, auditor: Auditor, contents: Contents, *, proofs: Sequence[RegisteredBatch], is_strict: bool
+        self, options: AuditOptions, contents: Contents, *, proofs: Sequence[RegisteredBatch], is_strict: bool
     ) -> None:
         """Prepare the audit of scanned contents.
 
         Args:
-            auditor: has the node, the trust anchors and the options.
+            options: has the node, the trust anchors and the options.
             contents: the files.
             proofs: the batches that images may belong to, if there is no node.
             is_strict: whether hidden images, those in other formats and tar archives that cannot be opened are
                 audited. They are only named otherwise.
         """
-        self._auditor = auditor
-        self._trust = auditor.trust
+        self._options = options
+        self._trust = options.trust
         self._contents = contents
         self._proofs = proofs
         self._is_strict = is_strict
@@ -89,15 +89,15 @@ class LooseCheck:
 
     async def run(self, in_batches: Listing) -> LooseAudit:
         """Audit every image, and then the card, which can also lead to the files `in_batches`."""
-        auditor, contents = self._auditor, self._contents
-        auditor.listener.start(contents, is_plain=self._is_plain)
-        with Regenerator(self._trust.client, auditor.policy) as regenerator:
+        options, contents = self._options, self._contents
+        options.listener.start(contents, is_plain=self._is_plain)
+        with Regenerator(self._trust.client, options.policy) as regenerator:
             for part in (part for batch in self._proofs for part in batch.parts):
                 await regenerator.open_part(part.provenance, part.seed)
             async with aclosing(map_ahead(partial(self._check, regenerator), self._audits())) as results:
                 async for entry, item in results:
                     self._count(entry, item)
-        has_summary = auditor.listener.sums_up_plain_folders or not self._is_plain
+        has_summary = options.listener.sums_up_plain_folders or not self._is_plain
         shares, unnamed = await self._shares() if has_summary else ((), 0)
         terms = [registered_terms(story) for story in self._chosen.values()]
         card = await in_thread(check_card, contents, terms, in_batches)
@@ -147,7 +147,7 @@ class LooseCheck:
                 contents.not_checked[entry.name] = "it is an image"
             elif entry.name in contents.unopened and not has_shards:
                 contents.not_checked[entry.name] = contents.unopened[entry.name]
-            elif self._is_plain and self._auditor.listener.has_result(contents.subject_prefix + entry.name):
+            elif self._is_plain and self._options.listener.has_result(contents.subject_prefix + entry.name):
                 self._counts["skipped"] += 1
             else:
                 yield entry
@@ -249,7 +249,7 @@ class LooseCheck:
             self._causes[entry.name] = why_foreign(item.audit.image)
         if found is not None:
             self._tally.add(entry.name, found, needs_reason=item.exit_code is ExitCode.OK)
-        listener = self._auditor.listener
+        listener = self._options.listener
         listener.image(item, is_loose_file=not (entry.is_row or self._contents.is_in_shard(entry.name)))
         listener.progress(self._counts["images"] + self._counts["skipped"], len(self._contents))
 

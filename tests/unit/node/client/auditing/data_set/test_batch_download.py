@@ -14,7 +14,7 @@ from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.node.client.auditing.data_set.batch_download import (
     BatchPruned,
-    portable_evidence,
+    portable_batch,
     read_registered_batch,
 )
 from facechain.node.client.auditing.trust.trust_store import TrustStore
@@ -156,7 +156,7 @@ async def test_proof_file_verifies_offline_unless_something_is_left_out(served, 
     await served.node.put(ADMIN, Checkpoint(height=block.header.height, block_hash=block.hash))
     await served.node.seal()
     async with NodeApi(served.server.url) as client:
-        data = (await portable_evidence(client, await read(made.batch.id))).encode()
+        data = (await portable_batch(client, await read(made.batch.id))).evidence.encode()
     evidence, own = BatchEvidence.decode(data), TrustAnchors(network_id=GENESIS.network_id)
     assert verify_batch(evidence, own).result is Result.VERIFIED
     (part,) = evidence.parts

@@ -1,14 +1,19 @@
-"""Defines how the caller of an audit follows it while it runs."""
+"""Defines the options that all checks of an audit share, and how the caller follows the audit while it runs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from .....consensus.audit.batch_evidence import RegisteredBatch
     from .....media.dataset.reader import Contents
     from ..image.bulk_audit import Audited
+    from ..image.regenerator import RegenerationPolicy
+    from ..trust.node_and_network import NodeAndNetwork
     from .results import BatchAudit
 
 
@@ -51,3 +56,16 @@ class AuditListener:
 
     def note(self, text: str) -> None:
         """Take a message for the user."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditOptions:
+    """What the checks of batches and of loose images need to know."""
+
+    trust: NodeAndNetwork
+    policy: RegenerationPolicy
+    subset: bool = False
+    """Whether images may be missing or moved."""
+    headers: Path | None = None
+    """A file of block headers, on whose chain the proof files must be."""
+    listener: AuditListener = field(default_factory=AuditListener)
