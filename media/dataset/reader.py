@@ -246,6 +246,12 @@ class Contents:
                 ).append(name)
             elif kind in {FileKind.TEXT, FileKind.UNKNOWN} and (cause := why_unreadable(self._head(name))):
                 self._add_unreadable(name, cause)
+            elif (
+                kind is FileKind.TEXT
+                and name.lower().endswith(_COLUMNAR_SUFFIXES)
+                and not is_system_file(name)
+            ):
+                columnar.append(name)  # such as the empty file of a download that failed
             elif kind is FileKind.TEXT and self._is_inner_card(name):
                 self.not_checked[name] = "it tells a loader what to load from its subfolder"
             elif kind is not FileKind.UNKNOWN:

@@ -441,6 +441,7 @@ def test_shards_with_other_class_names_fail(check):
     [
         ("data/train-00000-of-00001.parquet", lambda _: POINTER, 2, "git lfs pull"),
         ("data/train-00000-of-00001.parquet", lambda data: data[:5_000], 2, "cut short"),
+        ("data/train-00000-of-00001.parquet", lambda _: b"", 2, "download or copy it again"),
         ("more.zip", lambda _: POINTER, 2, "git lfs pull"),
         ("more.tar", lambda _: POINTER, 2, "git lfs pull"),
         ("more.tar", lambda _: tarred({"a.png": photograph()})[:2_000], 2, "again"),

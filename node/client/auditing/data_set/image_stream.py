@@ -57,6 +57,8 @@ def decode_entries(entries: Iterator[Entry], prefix: str) -> Iterator[DecodedEnt
 def _read(entry: Entry) -> bytes | UsageError | None:
     try:
         return None if entry.is_other_format else entry.read()
+    except UsageError as error:  # the reader's own, which has its advice
+        return error
     except FileRejected as error:
         return UsageError(error.message, advice=error.hint or None)
 
