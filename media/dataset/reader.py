@@ -13,7 +13,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import IO, Final
@@ -23,7 +23,7 @@ from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.image_records import RECORD_BYTES
 from ..errors import FileRejected, MissingPackageError
 from ..files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
-from ..files.file_sources import HEAD_BYTES, StreamSource, read_path, unreadable
+from ..files.file_sources import HEAD_BYTES, StreamSource, link_error, read_path, unreadable
 from ..files.image_finder import LeftOut, is_folder_or_archive
 from ..files.nested_archives import is_tar_file, open_everything
 from ..files.tar_archive import TAR_SUFFIXES
@@ -384,6 +384,13 @@ class Contents:
         if self._is_one_file or self._is_in_tar or self.columnar or self.damaged:
             return False
         return not (self.tables or self.has_shards() or self._has_sidecars())
+
+    def without_link(self, entry: Entry) -> Entry:
+        """Return an entry that cannot be read if its file is a symbolic link, as `submit` would refuse it."""
+        file = outer_file(entry.name)
+        if not (self.is_whole_folder and (self.path / file).is_symlink()):
+            return entry
+        return replace(entry, read=partial(_refuse, link_error(self.subject_prefix + file, FileRejected)))
 
     def left_out(self) -> LeftOut:
         """Name the files of a scanned plain folder that are not among its images."""

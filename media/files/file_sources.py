@@ -181,7 +181,7 @@ class FolderSource:
             return self._error(
                 f"{self.describe(name)} is a symbolic link that does not lead to a file"
             ).with_values(expected="a plain file", got="a broken symbolic link")
-        return _link_error(self.describe(name), self._error)
+        return link_error(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
         """Yield the entries of one folder, and raise an error if the folder is unreadable.
@@ -327,7 +327,7 @@ class ZipSource:
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Open a member for streaming decompression. Raise FileRejected if it is damaged or a link."""
         if not self._lenient and stat.S_ISLNK(self._members[name].external_attr >> 16):
-            raise _link_error(self.describe(name), self._error)
+            raise link_error(self.describe(name), self._error)
         try:
             with open_member(self._archive, self._members[name]) as file:
                 yield file
@@ -385,7 +385,7 @@ def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
         ).with_values(expected=f"at most {FILES_MAX} files", got="more")
 
 
-def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
+def link_error(what: str, error: type[FileRejected]) -> FileRejected:
     """Return the error that refuses a symbolic link.
 
     Links are refused because one could point at any file on this machine, which would then be published.

@@ -21,7 +21,10 @@ class AuditListener:
     """Gets the results of an audit as they arise. This class passes them to the callbacks of the Python client."""
 
     sums_up_plain_folders = True
-    """Whether the batches of a folder that has only image files are looked up, which takes further requests."""
+    """Whether a folder that has only image files is a data set, whose batches are looked up.
+
+    Otherwise it is a list of the images that `submit` would take from it, so no symbolic link is followed.
+    """
 
     def __init__(
         self,

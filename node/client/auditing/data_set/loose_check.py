@@ -72,6 +72,7 @@ class LooseCheck:
         self._proofs = proofs
         self._is_strict = is_strict
         self._is_plain = not (is_strict or proofs) and contents.is_plain()
+        self._is_list = self._is_plain and not options.listener.sums_up_plain_folders
         self._labels = LabelComparison(contents)
         self._parts = {
             part.id: PartLabels(part.provenance, part.seed) for batch in proofs for part in batch.parts
@@ -97,8 +98,7 @@ class LooseCheck:
             async with aclosing(map_ahead(partial(self._check, regenerator), self._audits())) as results:
                 async for entry, item in results:
                     self._count(entry, item)
-        has_summary = options.listener.sums_up_plain_folders or not self._is_plain
-        shares, unnamed = await self._shares() if has_summary else ((), 0)
+        shares, unnamed = ((), 0) if self._is_list else await self._shares()
         terms = [registered_terms(story) for story in self._chosen.values()]
         card = await in_thread(check_card, contents, terms, in_batches)
         unchecked = card.loaded_anyway
@@ -150,7 +150,7 @@ class LooseCheck:
             elif self._is_plain and self._options.listener.has_result(contents.subject_prefix + entry.name):
                 self._counts["skipped"] += 1
             else:
-                yield entry
+                yield contents.without_link(entry) if self._is_list else entry
 
     async def _audits(self) -> AsyncGenerator[tuple[Entry, Audited], None]:
         prefix = self._contents.subject_prefix
