@@ -34,11 +34,6 @@ class BatchFile:
         """The stage records, in the order in which they are signed."""
         return list(self.content["stages"])
 
-    @property
-    def manifest_hash(self) -> bytes:
-        """The hash of `manifest.json`."""
-        return bytes.fromhex(self.content["manifest_sha256"])
-
     def own_stage(self, field: str) -> dict[str, Any] | None:
         """Return the record that `model`, `clustering` or `filter` names. None if that is a statement's id, or null."""
         return next((stage for stage in self.stages if stage["label"] == self.content[field]), None)
