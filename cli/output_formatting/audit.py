@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -477,6 +478,7 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
 
 def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
     """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
+    from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH
     from ...consensus.enums_and_permissions import StageType
 
     yield "edited with" if story.has_covered_faces else "model", _stage_line(story.model, story.author)
@@ -494,6 +496,9 @@ def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
             yield name, _stage_line(fact, story.author)
         if not stages and not story.has_covered_faces:
             yield name, _NO_RECORD
+    reports = Counter(fact.author for fact in story.of_type(StageType.PRIVACY))
+    if max(reports.values(), default=0) >= MEASUREMENTS_EACH:
+        yield "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
     if story.filter is not None or not story.has_covered_faces:
         yield "release filter", _stage_line(story.filter, story.author)
 

@@ -25,6 +25,12 @@ from .key_names import name_in
 from .proof_file_format import Evidence
 from .proof_part_checks import read_checkpoint
 
+MEASUREMENTS_EACH: Final = 3
+"""Maximum number of evaluations of one model that a node reports from any one author, besides the newest of its own.
+
+The same limit applies separately to that author's privacy reports on the model.
+"""
+
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
 """The types of provenance statement that report measurements of a trained model: privacy and evaluation.
 

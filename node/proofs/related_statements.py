@@ -25,6 +25,7 @@ from typing import Final
 
 from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
+from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH as MEASUREMENTS_EACH  # noqa: PLC0414 - exported
 from ...consensus.enums_and_permissions import Kind, Role
 from ...consensus.payloads import Attestation, Retract
 from ...consensus.state import StateView, withdrawn_key
@@ -37,12 +38,6 @@ ATTESTATIONS_REPORTED: Final = 8
 """Maximum number of third-party attestations reported for an image. Each author gets at most one.
 
 An attestation is a statement that its author generated the same pixels again.
-"""
-
-MEASUREMENTS_EACH: Final = 3
-"""Maximum number of evaluations of one model that are reported from any one author, besides the newest of its own.
-
-The same limit applies separately to that author's privacy reports on the model.
 """
 
 THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16

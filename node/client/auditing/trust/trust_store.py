@@ -189,14 +189,13 @@ async def _start_at_link(
     from .....consensus.audit.checkpoint_chain import SeenLink, check_links
     from .....consensus.audit.light_client import LightClient
     from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.audit.proof_part_checks import read_checkpoint
     from .....consensus.base.errors import ConsensusError
 
     try:
         evidence = Evidence.decode(await node.linked_evidence(digest, 0))
         links, genesis_path, final = evidence.links, evidence.genesis_path, evidence.checkpoint.entry.value
-        if not links and final and read_checkpoint(final)[0] >= evidence.blocks[0].sealed.height:
-            # The image's status has changed since the checkpoint, so the node has proven it under the tip.
+        if not links and final:
+            # The image or its status is newer than the checkpoint, so the node has proven it under the tip.
             links, genesis_path = await fetch_links(node)
         if not links:
             return None, seen

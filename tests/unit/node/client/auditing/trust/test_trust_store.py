@@ -11,6 +11,7 @@ import pytest
 from facechain.consensus.audit.judgement import Result, TrustAnchors
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.client.auditing.image.registration_evidence import PrefetchedVerifier
+from facechain.node.client.auditing.trust import trust_store
 from facechain.node.client.auditing.trust.trust_store import TrustStore
 from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.low_level_client import NodeApi
@@ -94,6 +95,17 @@ def test_the_newest_link_is_the_start_where_there_is_one(
     assert (own.headers.base.height, own.seen.height) == (height, height)
     assert own.headers.tip.hash == node.node.chain.tree.tip.hash
     assert keeper.own().seen == own.seen
+
+
+def test_an_image_that_is_not_final_is_reached_from_the_checkpoint_below_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(trust_store, "HEADERS_FOLLOWED_MAX", 10)
+    with ApiThread(make_genesis(heartbeat_ms=0, time_ms=PAST_MS)) as node:
+        node.seal(20)
+        vouch(node, 20)
+        node._call(node.node.put(SUBMITTER, *picture_batch([PICTURE])))
+        node.seal()
+        own, _ = follow(node, TrustStore(tmp_path, node.genesis.network_id))
+        assert own.headers.tip.hash == node.block_hash(22)
 
 
 def test_a_node_on_another_chain_moves_nothing(node: ApiThread, tmp_path: Path) -> None:
