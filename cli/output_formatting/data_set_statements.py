@@ -31,7 +31,9 @@ def found_images_proven(found: BatchAudit | LooseAudit) -> str:
         "the image that was found" if found.proven == 1 else f"the {found.proven:,} images that were found"
     )
     tables = () if found.labels is None else found.labels.tables
-    labels = f", and the labels in {names_text(tables)} are the registered ones" if tables else ""
+    has_gaps = found.labels is not None and bool(found.labels.not_compared)
+    labels = "the labels that were compared" if has_gaps else "the labels"
+    labels = f", and {labels} in {names_text(tables)} are the registered ones" if tables else ""
     return f"Proven: for {which}, {_SAME_PIXELS}{labels}. Other programs may read more from these files."
 
 

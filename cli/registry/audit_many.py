@@ -183,7 +183,8 @@ class AuditRun:
         is_unknown = code in {ExitCode.NOT_FOUND, ExitCode.UNVOUCHED}
         if is_unknown and (commands := self._verify_commands(subjects, is_node_gone=False)):
             say(
-                f"note: a batch that you fetched from another network has such images. To check them: {commands}"
+                "note: a batch that you fetched from another network has such images. Its proof knows of no withdrawal "
+                f"since, unless you fetch it again. To check them: {commands}"
             )
         return code
 

@@ -52,7 +52,7 @@ def is_in_terms_of(cell: object, column: str, label: object) -> bool:
     if column not in ATTRIBUTES:
         return (number := _number(cell)) is not None and float(number).is_integer()
     if str(label) in _TRUTH:
-        return _truth(cell) is not None
+        return _truth(cell) is not None or _number(cell) in (0, 1)
     return str(cell).strip().lower() in ATTRIBUTES[column]
 
 

@@ -37,6 +37,8 @@ _HEADER_BYTES: Final = 33
 _PIXEL_CHUNKS_MAX: Final = 4_096
 """A file with more IDAT chunks is left to the general decoder, which enforces the limit on chunks."""
 
+_FRAMING_BYTES_MAX: Final = 512
+"""What chunks and deflate blocks may add to the rows of a small PNG that does not compress at all."""
 _SUB, _UP, _AVERAGE, _PAETH = 1, 2, 3, 4
 
 
@@ -73,9 +75,13 @@ def is_plain(data: bytes) -> bool:
 def is_bare(data: bytes, *, is_decoded: bool = False) -> bool:
     """Return whether a file is an intact 8-bit RGB PNG of a portrait's size with only IHDR, IDAT and IEND.
 
-    Its zlib stream must declare the usual window, which some decoders enforce and others ignore. `is_decoded` says
+    Its zlib stream must declare the usual window, which some decoders enforce and others ignore. It must not be
+    padded beyond the size of uncompressed rows. `is_decoded` says
     that `decode_png_batch` has accepted the file, which has then checked all else.
     """
+    width, height = struct.unpack_from(">II", data.ljust(24), 16)
+    if len(data) > height * (1 + 3 * width) + _FRAMING_BYTES_MAX:
+        return False
     has_usual_window = data[_HEADER_BYTES + 8 : _HEADER_BYTES + 9] == b"\x78" and any(
         data[_HEADER_BYTES : _HEADER_BYTES + 4]
     )

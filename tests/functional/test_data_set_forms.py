@@ -383,6 +383,7 @@ POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64
         ("person\n{},7", 2),
         ("age\n{},{other_age}", 2),
         ("smile\n{},{other_smile}", 2),
+        ("smile\n{},{other_smile:d}", 2),
     ],
 )
 def test_further_table_fails_only_in_the_labels_own_terms(check, table, code):
@@ -391,6 +392,12 @@ def test_further_table_fails_only_in_the_labels_own_terms(check, table, code):
     written(FACES / "mine.csv", f"file,{table.format(first['file_name'], **others)}\n".encode())
     for text in check(FACES, code=code):
         assert code or table.startswith("person") or " in mine.csv" in text
+
+
+def test_copy_of_the_table_may_have_an_angle_in_yaw(check):
+    row = next(read_metadata(FACES)) | {"yaw": -12.5}
+    written(FACES / "mine.csv", f"{','.join(row)}\n{','.join(map(str, row.values()))}\n".encode())
+    assert all("yaw in mine.csv" in text for text in check(FACES))
 
 
 def test_labels_are_compared_by_value(check):

@@ -99,6 +99,7 @@ def test_second_fetch_keeps_added_rows_and_notes_and_names_replaced_files(keeper
         ("croissant.json", lambda text: text.replace('"synthetic"', '"synthetic",\n  "Ours"')),
         ("README.md", lambda _: "# Ours\n"),
         ("README.md", lambda text: text.replace("tags:", "pretty_name: Ours\ntags:")),
+        ("README.md", lambda text: text.replace("| `yaw` |", "| `blur` | my own measurements |\n| `yaw` |")),
     ],
 )
 def test_second_fetch_destroys_no_text_of_the_user(keeper, client, name, edit):

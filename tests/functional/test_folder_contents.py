@@ -16,6 +16,8 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.consensus.audit.batch_evidence import BatchEvidence
+from facechain.consensus.base.encoding import pack
 from facechain.consensus.payloads import Retract
 from facechain.media.formats.chunks import png_chunk, png_chunks
 from facechain.node.client import ClientError, NodeClient, verify_data_set
@@ -146,7 +148,25 @@ def with_node(address):
     return change
 
 
+def with_padded_stream(data):
+    """Return a PNG whose compressed pixels begin with many empty blocks."""
+    at, stream = 33, b""
+    while data[at + 4 : at + 8] == b"IDAT":
+        size = int.from_bytes(data[at : at + 4], "big")
+        at, stream = at + 12 + size, stream + data[at + 8 : at + 8 + size]
+    return data[:33] + png_chunk(b"IDAT", stream[:2] + b"\0\0\0\xff\xff" * 6_000 + stream[2:]) + data[at:]
+
+
+def with_repeated_positions(folder):
+    data = (folder / "batch.fcproof").read_bytes()
+    (part,) = (part.values() for part in BatchEvidence.decode(data).parts)
+    header = data.removesuffix(pack([part]))
+    (folder / "batch.fcproof").write_bytes(header + pack([[*part[:4], bytes(400)]]))
+
+
 NOT_EXACT = {
+    "a padded stream": edit_image(with_padded_stream),
+    "a padded proof": with_repeated_positions,
     "an earlier release": without_writer,
     "an empty folder": lambda folder: (folder / "a").mkdir(),
     "a linked image": linked(FIRST),

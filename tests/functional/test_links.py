@@ -289,6 +289,13 @@ def test_copies_of_fetched_images_get_the_command_with_their_proof(host, capsys,
     assert run(suggested(capsys, "audit", "split", code=8)) == 0
 
 
+def test_the_suggested_command_has_every_proof_of_the_batch(host, capsys):
+    fetch(capsys, link := publish(host))
+    fetch(capsys, link, "--out", "second")
+    command = suggested(capsys, "audit", shutil.copy("second/images/00000001.png", "."), code=4)
+    assert (sorted(command[2:4]), run(command)) == (["second/batch.fcproof", "test-people/batch.fcproof"], 0)
+
+
 def test_proof_file_among_loose_images_brings_the_remembered_network_for_its_batch_alone(host, capsys):
     fetch(capsys, publish(host))
     fetch(capsys, publish(host, "Other", start=3))

@@ -19,7 +19,8 @@ from ....media.files.temporary import is_temporary
 from ..base.errors import RefusedError
 
 _VARYING: Final = re.compile(
-    r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+ | ^\|[ ]`\w+`[ ]\|.*
+    r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+
+    | ^\|[ ]`(?:age|sex|skin|yaw|smile|glasses)`[ ]\|[ ](?:[\w+-]+:[ ][\d,]+[ ])+\|$
     | https?://\S*/statement/ | (?<=,[ ]titled[ ]by[ ]).*(?=\.[ ]A[ ]title) | ,$""",
     re.VERBOSE,
 )

@@ -6,6 +6,7 @@ that object. All other code asks an `UploadResult`.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum
@@ -21,7 +22,9 @@ LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
 LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
 LABELS_REFUSED: Final = "not uploaded: "
 """Precedes the node's own message."""
-_LASTING_REFUSALS: Final = (f"{LABELS_REFUSED}oversized:", "by a server that is not a facechain node")
+_LASTING_REFUSAL: Final = re.compile(
+    rf"^{LABELS_REFUSED}oversized:|with status (?!408)[34]\d\d by a server that is not a facechain node"
+)
 
 
 class UploadState(Enum):
@@ -119,7 +122,7 @@ class UploadResult:
     @property
     def is_refusal_lasting(self) -> bool:
         """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
-        return any(text in (self.labels or "") for text in _LASTING_REFUSALS)
+        return _LASTING_REFUSAL.search(self.labels or "") is not None
 
     @property
     def needs_retry(self) -> bool:

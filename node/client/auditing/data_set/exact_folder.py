@@ -44,7 +44,7 @@ def why_not_exact(
     1. The folder has the files that `fetch` writes, and no other entry.
     2. Every image is proven, has its labels, and is in its place.
     3. Every image is a PNG file with nothing but pixels. `not_bare` names the others.
-    4. The folder's proof file is valid, and is that of the audited batch.
+    4. The folder's proof file is valid, is that of the audited batch, and holds nothing else.
     5. The writer gives the folder's texts for that proof.
     """
     # 1. The entries.
@@ -60,11 +60,13 @@ def why_not_exact(
         return f"these files hold more than the pixels of a PNG, such as Content Credentials: {join_names(not_bare)}"
     # 4. The proof file.
     try:
-        proven = proofs.read_one(folder.read(PROOF_FILE, MAX_BATCH_PROOF_BYTES))
+        proven = proofs.read_one(data := folder.read(PROOF_FILE, MAX_BATCH_PROOF_BYTES))
     except (ClientError, FileRejected):
         return f"{PROOF_FILE} is not valid"
     if _identity(proven) != _identity(found.batch):
         return f"{PROOF_FILE} is the proof of another batch"
+    if proven.evidence.encode() != data:
+        return f"{PROOF_FILE} holds more than the proof"
     # 5. The texts. A proof that leads to no trust anchor could give the author any name.
     return _why_other_texts(folder, found.batch if proven.result is Result.UNVOUCHED else proven)
 

@@ -71,14 +71,17 @@ def proofs_for(path: Path, fetched: FetchedBatches, *, but_network: bytes | None
 def _fetched_proofs(
     fetched: FetchedBatches, near: Path, but_network: bytes | None
 ) -> Iterator[tuple[Path, BatchEvidence]]:
-    """Yield a proof file of each fetched batch: where it was written or, after a move, in or around the folders at hand."""
+    """Yield the proof files of fetched batches: where they were written, and in or around the folders at hand.
+
+    A batch may have several, and the newest may show a withdrawal that the others lack.
+    """
     sources = {(item.batch, item.network): item for item in fetched if item.network != but_network}
     folders = [item.folder for item in sources.values() if item.folder is not None]
     files = [folder / PROOF_FILE for folder in (*folders, *near.absolute().parents[:2])]
-    for file in (*files, *sorted(Path().glob(f"*/{PROOF_FILE}"))) if sources else ():
+    files += sorted(Path().absolute().glob(f"*/{PROOF_FILE}")) if sources else ()
+    for file in dict.fromkeys(files) if sources else ():
         with suppress(ExplainedError, DecodeError, OSError):
-            if sources and file.is_file():
+            if file.is_file():
                 evidence = BatchEvidence.decode(read_path(str(file), MAX_BATCH_PROOF_BYTES))
-                named = named_by(evidence)
-                if named is not None and sources.pop(named, None) is not None:
+                if named_by(evidence) in sources:
                     yield file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file, evidence

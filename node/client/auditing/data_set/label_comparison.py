@@ -213,19 +213,21 @@ class LabelComparison:
     ) -> None:
         """Compare one row. A further table may use a label's name for something else, such as an angle in `yaw`."""
         labels = {**published, **registered}
-        is_copy = self._is_copy(table, values, labels)
+        is_own = table.name == METADATA_FILE and self._contents.location is not None
+        is_copy = _is_copy(values, labels)
         # Where a batch's own labels are expected, an unknown word is a false label.
         is_main = table.holds_images or (table.is_loaded and self._contents.location is not None)
         for name in filter(values.__contains__, labels):
             cell, label = values[name], labels[name]
             is_same = is_same_value(cell, label, ignores_case=name in registered)
-            if is_copy:
+            is_plausible = is_same or is_of_same_kind(cell, label)
+            if is_own or (is_copy and is_plausible):
                 is_comparable = True
             elif name in registered:
                 is_word = is_main and isinstance(label, str) and is_of_same_kind(cell, label)
                 is_comparable = is_word or is_in_terms_of(cell, name, label)
             else:
-                is_comparable = is_same or is_of_same_kind(cell, label)
+                is_comparable = is_plausible
             if not is_comparable:
                 fit.skipped.add(f"{name:.40} in {table.shown_name}")
                 continue
@@ -234,13 +236,6 @@ class LabelComparison:
             if not is_same:
                 shown = name if name in registered else f"{name!r:.40}"
                 fit.differ(f"{shown} is {cell!r:.40} instead of {label!r:.40}")
-
-    def _is_copy(self, table: LabelTable, values: Mapping[str, object], labels: Mapping[str, object]) -> bool:
-        """Return whether a table is the one that facechain wrote, or a copy of it, which has all its labels."""
-        if table.name == METADATA_FILE and self._contents.location is not None:
-            return True
-        usual = labels.keys() - {CLUSTER, PERSON_ID}
-        return len(usual) >= COPIED_LABELS_MIN and usual <= values.keys()
 
     def note(self, name: str, rows: Sequence[LabelRow], fit: Fit) -> None:
         """Count the result of `compare` for the image `name`."""
@@ -331,6 +326,12 @@ class LabelComparison:
                 except FileRejected as error:
                     reason = error.message
         return reason
+
+
+def _is_copy(values: Mapping[str, object], labels: Mapping[str, object]) -> bool:
+    """Return whether a row is from a copy of the table that facechain wrote, which has all its labels."""
+    usual = labels.keys() - {CLUSTER, PERSON_ID}
+    return len(usual) >= COPIED_LABELS_MIN and usual <= values.keys()
 
 
 def _has_hash(
