@@ -478,7 +478,6 @@ def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, ob
 
 def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
     """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
-    from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH
     from ...consensus.enums_and_permissions import StageType
 
     yield "edited with" if story.has_covered_faces else "model", _stage_line(story.model, story.author)
@@ -496,11 +495,23 @@ def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
             yield name, _stage_line(fact, story.author)
         if not stages and not story.has_covered_faces:
             yield name, _NO_RECORD
-    reports = Counter(fact.author for fact in story.of_type(StageType.PRIVACY))
-    if max(reports.values(), default=0) >= MEASUREMENTS_EACH:
+    if _may_lack_reports(story):
         yield "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
     if story.filter is not None or not story.has_covered_faces:
         yield "release filter", _stage_line(story.filter, story.author)
+
+
+def _may_lack_reports(story: Provenance) -> bool:
+    """Return whether the measurements in a proof fill one of the quotas with which a node chooses them."""
+    from ...consensus.audit import extract_provenance as quotas
+    from ...consensus.enums_and_permissions import StageType
+
+    reports = Counter(fact.author for fact in story.of_type(StageType.PRIVACY))
+    if max(reports.values(), default=0) >= quotas.MEASUREMENTS_EACH:
+        return True
+    own = None if story.model is None else story.model.author
+    others = sum(fact.author != own for kind in quotas.MEASUREMENTS for fact in story.of_type(kind))
+    return others >= quotas.THIRD_PARTY_MEASUREMENTS_REPORTED
 
 
 def _stand_ins_line(stage: Stage) -> str:

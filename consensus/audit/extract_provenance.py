@@ -31,6 +31,9 @@ MEASUREMENTS_EACH: Final = 3
 The same limit applies separately to that author's privacy reports on the model.
 """
 
+THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
+"""Maximum total number of a model's evaluations and privacy reports that a node reports from third parties."""
+
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
 """The types of provenance statement that report measurements of a trained model: privacy and evaluation.
 

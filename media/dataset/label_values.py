@@ -52,7 +52,8 @@ def is_in_terms_of(cell: object, column: str, label: object) -> bool:
     if column not in ATTRIBUTES:
         return (number := _number(cell)) is not None and float(number).is_integer()
     if str(label) in _TRUTH:
-        return _truth(cell) is not None or _number(cell) in (0, 1)
+        number = _number(cell)  # 0.0 and 1.0 may be probabilities
+        return _truth(cell) is not None or (isinstance(number, int) and number in (0, 1))
     return str(cell).strip().lower() in ATTRIBUTES[column]
 
 

@@ -25,7 +25,7 @@ from typing import Final
 
 from ...consensus.audit.counting_statements import disputed_since
 from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
-from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH as MEASUREMENTS_EACH  # noqa: PLC0414 - exported
+from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH, THIRD_PARTY_MEASUREMENTS_REPORTED
 from ...consensus.enums_and_permissions import Kind, Role
 from ...consensus.payloads import Attestation, Retract
 from ...consensus.state import StateView, withdrawn_key
@@ -39,9 +39,6 @@ ATTESTATIONS_REPORTED: Final = 8
 
 An attestation is a statement that its author generated the same pixels again.
 """
-
-THIRD_PARTY_MEASUREMENTS_REPORTED: Final = 16
-"""Maximum total number of a model's evaluations and privacy reports that are reported from third parties."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
 """Maximum number of blocks that are read, oldest first, to find the attestations of one batch."""

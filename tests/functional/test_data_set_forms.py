@@ -384,6 +384,7 @@ POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64
         ("age\n{},{other_age}", 2),
         ("smile\n{},{other_smile}", 2),
         ("smile\n{},{other_smile:d}", 2),
+        ("smile\n{},{other_smile:.1f}", 0),
     ],
 )
 def test_further_table_fails_only_in_the_labels_own_terms(check, table, code):
@@ -398,6 +399,12 @@ def test_copy_of_the_table_may_have_an_angle_in_yaw(check):
     row = next(read_metadata(FACES)) | {"yaw": -12.5}
     written(FACES / "mine.csv", f"{','.join(row)}\n{','.join(map(str, row.values()))}\n".encode())
     assert all("yaw in mine.csv" in text for text in check(FACES))
+
+
+@pytest.mark.parametrize("label", [{"age": 25}, {"smile": "smiling"}])
+def test_shard_with_a_label_of_another_kind_fails(check, label):
+    rows = [row | label for row in rows_of(samples(FACES))]
+    check(written(OUT / "a.parquet", as_parquet(rows)), code=2)
 
 
 def test_labels_are_compared_by_value(check):

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
+from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.node.client import AsyncNodeClient, NodeClient, UnreachableError, UsageError, read_link
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.base.responses import AnswerError
@@ -289,11 +290,14 @@ def test_copies_of_fetched_images_get_the_command_with_their_proof(host, capsys,
     assert run(suggested(capsys, "audit", "split", code=8)) == 0
 
 
-def test_the_suggested_command_has_every_proof_of_the_batch(host, capsys):
+def test_the_suggested_command_has_every_valid_proof_of_the_batch(host, capsys):
     fetch(capsys, link := publish(host))
     fetch(capsys, link, "--out", "second")
+    proof = Path(shutil.copytree("second", "damaged"), "batch.fcproof")
+    records = BatchEvidence.decode(proof.read_bytes()).parts[0].records.packed
+    proof.write_bytes(proof.read_bytes().replace(records, records[:-1] + bytes([records[-1] ^ 1])))
     command = suggested(capsys, "audit", shutil.copy("second/images/00000001.png", "."), code=4)
-    assert (sorted(command[2:4]), run(command)) == (["second/batch.fcproof", "test-people/batch.fcproof"], 0)
+    assert (sorted(command[2:]), run(command)) == (["second/batch.fcproof", "test-people/batch.fcproof"], 0)
 
 
 def test_proof_file_among_loose_images_brings_the_remembered_network_for_its_batch_alone(host, capsys):

@@ -1,6 +1,6 @@
 """Finds the proof files that can stand in for a node: those inside a data set, and those of fetched batches.
 
-Nothing here is verified. The results only say which files are worth verifying.
+Nothing here is trusted. The results only say which files are worth verifying.
 """
 
 from __future__ import annotations
@@ -10,8 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence
-from .....consensus.base.errors import DecodeError
+from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
+from .....consensus.audit.judgement import TrustAnchors
+from .....consensus.base.errors import ConsensusError, DecodeError
 from .....media.dataset.layout import PROOF_FILE
 from .....media.dataset.reader import open_data_set
 from .....media.errors import ExplainedError
@@ -80,8 +81,11 @@ def _fetched_proofs(
     files = [folder / PROOF_FILE for folder in (*folders, *near.absolute().parents[:2])]
     files += sorted(Path().absolute().glob(f"*/{PROOF_FILE}")) if sources else ()
     for file in dict.fromkeys(files) if sources else ():
-        with suppress(ExplainedError, DecodeError, OSError):
+        with suppress(ExplainedError, ConsensusError, OSError):
             if file.is_file():
                 evidence = BatchEvidence.decode(read_path(str(file), MAX_BATCH_PROOF_BYTES))
-                if named_by(evidence) in sources:
+                if (named := named_by(evidence)) is not None and named in sources:
+                    verify_batch(
+                        evidence, TrustAnchors(network_id=named[1])
+                    )  # `verify` fails on any invalid proof
                     yield file.relative_to(Path.cwd()) if file.is_relative_to(Path.cwd()) else file, evidence
