@@ -101,6 +101,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         uploaded_images_mib = 5
         max_image_mib = 64
         image_store = "s3://images/node-1"
+        witness_key = "admin"
+        witness_depth = 0
+        author_name = "Example  Lab"
         """,
     )
     config = load_config(config_file=path)
@@ -150,6 +153,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         uploaded_images_mib=5,
         max_image_mib=64,
         image_store="s3://images/node-1",
+        witness_key="admin",
+        witness_depth=0,
+        author_name="Example Lab",
     )
     changed, default = dataclasses.asdict(config), dataclasses.asdict(NodeConfig())
     assert not [key for key in SETTINGS if changed[key] == default[key]]
