@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
+from ...consensus.base.encoding import as_bytes, as_list, pack, unpack
 from ...consensus.base.errors import ConsensusError
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Checkpoint
@@ -21,6 +22,8 @@ from ...consensus.validation import check_payload_hash
 from ..index.chain_index import ChainReader
 from ..index.checkpoint_votes import voted_blocks, votes_above
 from ..store.errors import StoreError
+from ..store.meta_keys import CHECKPOINT_VOTES_KEY
+from ..store.schema import Table
 
 VOTES_EACH: Final = 16
 """Maximum number of checkpoint votes that the node remembers for each administrator.
@@ -76,6 +79,8 @@ class CheckpointVotes:
                 places[checkpoint] = self._needed(state.administrators())
             for place, count in places.items():
                 collected += _votes_for(chain, place, count)
+            if kept := chain.reader.get(Table.META, CHECKPOINT_VOTES_KEY):
+                collected += filter(self._is_signed, _decode_votes(kept))
         except (StoreError, ConsensusError) as error:
             # Peers can supply the votes, and the node works without them.
             _log.warning("could not read all checkpoint votes from stored blocks: %s", error)
@@ -161,9 +166,23 @@ class CheckpointVotes:
 
     def told(self) -> tuple[bytes, ...]:
         """Return the hashes of the votes for the highest block that has a quorum, for announcing them to peers."""
+        return tuple(vote.leaf for vote in self.for_final())
+
+    def for_final(self) -> tuple[Statement, ...]:
+        """Return the votes for the highest block that has a quorum."""
         if self.final is None:
             return ()
-        return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)
+        return tuple(kept[self.final] for kept in self._votes.values() if self.final in kept)
+
+
+def encode_votes(votes: Iterable[Statement]) -> bytes:
+    """Return votes in the form in which the store keeps them under `CHECKPOINT_VOTES_KEY`."""
+    return pack([vote.encode() for vote in votes])
+
+
+def _decode_votes(data: bytes) -> list[Statement]:
+    items = as_list(unpack(data, max_bytes=len(data)), "checkpoint votes", max_items=len(data))
+    return [Statement.decode(as_bytes(item, "checkpoint vote")) for item in items]
 
 
 def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statement]:

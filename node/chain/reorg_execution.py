@@ -24,10 +24,10 @@ from ..index.block_store import stored_block, write_connected, write_disconnecte
 from ..index.lazy_block import HeldBodies, ReadBlock
 from ..mempool.limits import KEEP_ROWS_BLOCKS
 from ..store.interface import Writer
-from ..store.meta_keys import CHECKPOINT_KEY
+from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY
 from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
 from ..store.schema import LEFT_TIP_KEY, Table
-from .checkpoint_votes import BlockPlace, votes_among
+from .checkpoint_votes import BlockPlace, encode_votes, votes_among
 from .tip_change_types import ExecutedPlan, InvalidBlock
 
 STEP_BODY_BYTES: Final = 64 * 2**20
@@ -49,6 +49,8 @@ class PlanExecution:
     """Height of the highest block that this node has accepted as final (a checkpoint) so far."""
     final: BlockPlace | None
     """The highest block that a quorum of administrators voted for, on any branch."""
+    final_votes: tuple[Statement, ...] = ()
+    """The votes for that block."""
     waiting: Mapping[bytes, Block]
     """Blocks that are in memory and not yet in the store, by hash."""
     stored: ReadBlock
@@ -90,6 +92,7 @@ class PlanExecution:
         mark = height.to_bytes(8, "big")
         if height and writer.get(Table.META, CHECKPOINT_KEY) != mark:
             writer.put(Table.META, CHECKPOINT_KEY, mark)
+        self._keep_votes(writer, height, is_on_chain=height == (0 if checkpoint is None else checkpoint[0]))
         return ExecutedPlan(
             target=target,
             disconnected=tuple(disconnected),
@@ -100,6 +103,17 @@ class PlanExecution:
             quorum=state.quorum(),
             votes=tuple(votes),
         )
+
+    def _keep_votes(self, writer: Writer, height: int, *, is_on_chain: bool) -> None:
+        """Store the votes for the accepted checkpoint at `height` for as long as the chain's state lacks it."""
+        kept = writer.get(Table.META, CHECKPOINT_VOTES_KEY)
+        if is_on_chain:
+            if kept is not None:
+                writer.delete(Table.META, CHECKPOINT_VOTES_KEY)
+        elif self.final is not None and self.final[0] == height:
+            votes = encode_votes(self.final_votes)
+            if votes != kept:
+                writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)
 
     def _connect(self, writer: Writer, node: HeaderNode, votes: list[Statement]) -> Block:
         """Validate and connect one block, and append its checkpoint votes to `votes`."""

@@ -24,7 +24,7 @@ from ..store.errors import INTACT, StoreCorrupt
 from ..store.interface import Reader, Writer
 from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY, stored_number
+from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY, GENESIS_KEY, PRUNED_KEY, stored_number
 from ..store.schema import OLDEST_SCHEMA, Table
 from .errors import MaintenanceRefused, damage_at
 from .open_store import ReadOnlyStore, exclusive_access
@@ -192,3 +192,5 @@ def _copy_rest(
     remembered = stored_number(reader, CHECKPOINT_KEY)
     if checkpoint < remembered <= done.height:
         writer.put(Table.META, CHECKPOINT_KEY, remembered.to_bytes(8, "big"))
+        if (votes := reader.get(Table.META, CHECKPOINT_VOTES_KEY)) is not None:
+            writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)

@@ -27,7 +27,7 @@ from ..index.block_store import delete_blocks, stored_block, write_disconnected,
 from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
 from ..store.interface import Reader, Store, Writer
 from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, PRUNED_KEY, stored_number
+from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY, PRUNED_KEY, stored_number
 from ..store.schema import Table, height_key
 from .errors import MaintenanceRefused
 from .open_store import require_store
@@ -205,6 +205,7 @@ def _disconnect(writer: Writer, *, heights: range, refused: int | None, dropped:
 
 
 def _lower_checkpoint(writer: Writer) -> None:
+    writer.delete(Table.META, CHECKPOINT_VOTES_KEY)
     accepted = StateView(writer).checkpoint()
     if accepted is None:
         writer.delete(Table.META, CHECKPOINT_KEY)

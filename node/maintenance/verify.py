@@ -20,6 +20,7 @@ from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.meta_keys import (
     BASE_KEY,
     CHECKPOINT_KEY,
+    CHECKPOINT_VOTES_KEY,
     GENESIS_KEY,
     NETWORK_KEY,
     PRUNED_KEY,
@@ -53,7 +54,7 @@ __all__ = [
 META_KEYS: Final = frozenset(
     (
         *(SCHEMA_KEY, PROBE_KEY, NETWORK_KEY, GENESIS_KEY, TIP_KEY, CHECKPOINT_KEY, PRUNED_KEY, BASE_KEY),
-        *(PRUNED_ROWS_KEY, LEFT_TIP_KEY),
+        *(PRUNED_ROWS_KEY, LEFT_TIP_KEY, CHECKPOINT_VOTES_KEY),
     )
 )
 NOT_CHECKED: Final = (Table.PEERS, Table.BANS)

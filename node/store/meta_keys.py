@@ -14,6 +14,11 @@ CHECKPOINT_KEY: Final = b"checkpoint"
 
 The value stays even if a reorganisation removes the blocks with the votes for that checkpoint.
 """
+CHECKPOINT_VOTES_KEY: Final = b"checkpoint-votes-1"
+"""Store key of the votes for that checkpoint, as a MessagePack array of statements, while no active block has them.
+
+Without them, a restarted node would be bound by a checkpoint that it cannot show to the nodes of another branch.
+"""
 PRUNED_KEY: Final = b"pruned"
 """The database key of the height (u64) below which blocks were pruned, that is, lost their image records."""
 BASE_KEY: Final = b"base"

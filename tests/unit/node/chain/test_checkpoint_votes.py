@@ -14,6 +14,8 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
 from facechain.node.store.memory import MemoryStore
+from facechain.node.store.meta_keys import CHECKPOINT_VOTES_KEY
+from facechain.node.store.schema import Table
 from support.chain import PRODUCER, STRANGER, ChainBuilder, keys, make_genesis
 
 ADMINISTRATORS = keys(3, start=50)
@@ -106,6 +108,30 @@ def test_fewer_than_a_quorum_call_nobody(signers: Sequence[LedgerKey]) -> None:
     assert not chain.advance().changed
 
 
+def test_a_restarted_node_still_shows_the_votes_that_no_block_has():
+    parted, store = part(ADMINISTRATORS[:2], sealed=False), MemoryStore.open()
+    chain = chain_with(parted.trunk, parted.light[:1], store=store)
+    take(chain, parted.votes)
+    chain.accept_block(parted.light[1], now_ms=NOW_MS)
+    restarted = chain_with(store=store)
+    assert restarted.checkpoint_height == parted.light[0].header.height
+    assert set(restarted.votes.told()) == {vote.leaf for vote in parted.votes}
+
+
+def test_votes_are_stored_apart_only_until_a_block_has_them():
+    builder, store = ChainBuilder(GENESIS), MemoryStore.open()
+    first, second = builder.mine_many(2)
+    votes = [
+        builder.statement(key, Checkpoint(height=1, block_hash=first.hash)) for key in ADMINISTRATORS[:2]
+    ]
+    chain = chain_with([first], store=store)
+    take(chain, votes)
+    for block, is_apart in ((second, True), (builder.mine(votes), False)):
+        chain.accept_block(block, now_ms=NOW_MS)
+        with store.read() as reader:
+            assert (reader.get(Table.META, CHECKPOINT_VOTES_KEY) is not None) is is_apart
+
+
 def test_a_node_goes_no_deeper_than_its_operator_allows() -> None:
     parted = part(ADMINISTRATORS[:2])
     chain = chain_with(parted.trunk, parted.heavy, parted.light, max_reorg=2)
@@ -170,7 +196,7 @@ def test_a_crash_before_the_votes_are_in_a_block_changes_nothing() -> None:
     assert chain.tree.tip.hash == parted.light[-1].hash
     again = chain_with(store=store)
     assert again.tree.tip.hash == parted.light[-1].hash
-    assert again.votes.final is None
+    assert again.votes.final == chain.votes.final
 
 
 def test_a_second_quorum_on_another_chain_moves_nobody_again() -> None:
