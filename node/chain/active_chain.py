@@ -439,7 +439,7 @@ class ChainState(ChainReading):
             versions=self.versions,
             checkpoint_height=self.checkpoint_height,
             final=self.votes.final,
-            final_votes=self.votes.for_final(),
+            known_votes=self.votes.known(),
             waiting=self.waiting.blocks,
             stored=self.stored,
             verified=verified,

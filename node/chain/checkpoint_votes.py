@@ -166,18 +166,15 @@ class CheckpointVotes:
 
     def told(self) -> tuple[bytes, ...]:
         """Return the hashes of the votes for the highest block that has a quorum, for announcing them to peers."""
-        return tuple(vote.leaf for vote in self.for_final())
-
-    def for_final(self) -> tuple[Statement, ...]:
-        """Return the votes for the highest block that has a quorum."""
         if self.final is None:
             return ()
-        return tuple(kept[self.final] for kept in self._votes.values() if self.final in kept)
+        return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)
 
 
-def encode_votes(votes: Iterable[Statement]) -> bytes:
-    """Return votes in the form in which the store keeps them under `CHECKPOINT_VOTES_KEY`."""
-    return pack([vote.encode() for vote in votes])
+def encode_votes(votes: Iterable[Statement], place: BlockPlace) -> bytes | None:
+    """Return the votes for one block as the store keeps them under `CHECKPOINT_VOTES_KEY`, or None if there are none."""
+    chosen = sorted(vote.encode() for vote in votes if _place(vote) == place)
+    return pack([*chosen]) if chosen else None
 
 
 def _decode_votes(data: bytes) -> list[Statement]:

@@ -26,7 +26,7 @@ from ..mempool.limits import KEEP_ROWS_BLOCKS
 from ..store.interface import Writer
 from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY
 from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
-from ..store.schema import LEFT_TIP_KEY, Table
+from ..store.schema import LEFT_TIP_KEY, Table, height_key
 from .checkpoint_votes import BlockPlace, encode_votes, votes_among
 from .tip_change_types import ExecutedPlan, InvalidBlock
 
@@ -49,8 +49,8 @@ class PlanExecution:
     """Height of the highest block that this node has accepted as final (a checkpoint) so far."""
     final: BlockPlace | None
     """The highest block that a quorum of administrators voted for, on any branch."""
-    final_votes: tuple[Statement, ...] = ()
-    """The votes for that block."""
+    known_votes: tuple[Statement, ...] = ()
+    """The checkpoint votes that the node remembers, for blocks of any branch."""
     waiting: Mapping[bytes, Block]
     """Blocks that are in memory and not yet in the store, by hash."""
     stored: ReadBlock
@@ -110,10 +110,10 @@ class PlanExecution:
         if is_on_chain:
             if kept is not None:
                 writer.delete(Table.META, CHECKPOINT_VOTES_KEY)
-        elif self.final is not None and self.final[0] == height:
-            votes = encode_votes(self.final_votes)
-            if votes != kept:
-                writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)
+            return
+        votes = encode_votes(self.known_votes, (height, writer.get(Table.ACTIVE, height_key(height)) or b""))
+        if votes is not None and votes != kept:
+            writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)
 
     def _connect(self, writer: Writer, node: HeaderNode, votes: list[Statement]) -> Block:
         """Validate and connect one block, and append its checkpoint votes to `votes`."""

@@ -25,7 +25,7 @@ from ..store.interface import Reader, Writer
 from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY, GENESIS_KEY, PRUNED_KEY, stored_number
-from ..store.schema import OLDEST_SCHEMA, Table
+from ..store.schema import OLDEST_SCHEMA, Table, height_key
 from .errors import MaintenanceRefused, damage_at
 from .open_store import ReadOnlyStore, exclusive_access
 from .progress import STEP_ROWS, Progress, silent
@@ -171,7 +171,7 @@ def _copy_rest(
     """Copy to the new store what cannot be rebuilt from blocks.
 
     That is the headers of invalid blocks, the mempool, the peers, the bans and the highest checkpoint's
-    height.
+    height and votes. The height is left out if the rebuilt chain has another block there.
     """
     by_operator = operator_refusals(reader)
     for sealed in refused:
@@ -190,7 +190,8 @@ def _copy_rest(
     for table in (Table.PEERS, Table.BANS):
         writer.put_many(table, reader.scan(table))
     remembered = stored_number(reader, CHECKPOINT_KEY)
-    if checkpoint < remembered <= done.height:
+    is_same_block = len({side.get(Table.ACTIVE, height_key(remembered)) for side in (reader, writer)}) == 1
+    if checkpoint < remembered <= done.height and is_same_block:
         writer.put(Table.META, CHECKPOINT_KEY, remembered.to_bytes(8, "big"))
-        if (votes := reader.get(Table.META, CHECKPOINT_VOTES_KEY)) is not None:
-            writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)
+    if (votes := reader.get(Table.META, CHECKPOINT_VOTES_KEY)) is not None:
+        writer.put(Table.META, CHECKPOINT_VOTES_KEY, votes)

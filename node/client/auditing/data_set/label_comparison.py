@@ -224,7 +224,7 @@ class LabelComparison:
             if is_own or (is_copy and is_plausible):
                 is_comparable = True
             elif is_copy and is_main:  # only an angle is an accepted other form of a label there
-                is_comparable = name != "yaw" or not is_of_same_kind(cell, 0)
+                is_comparable = name != "yaw" or not (is_of_same_kind(cell, 0) or is_same_value(cell, None))
             elif name in registered:
                 is_word = is_main and isinstance(label, str) and is_of_same_kind(cell, label)
                 is_comparable = is_word or is_in_terms_of(cell, name, label)

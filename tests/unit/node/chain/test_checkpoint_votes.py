@@ -112,6 +112,8 @@ def test_a_restarted_node_still_shows_the_votes_that_no_block_has():
     parted, store = part(ADMINISTRATORS[:2], sealed=False), MemoryStore.open()
     chain = chain_with(parted.trunk, parted.light[:1], store=store)
     take(chain, parted.votes)
+    unknown, builder = Checkpoint(height=99, block_hash=bytes(32)), ChainBuilder(GENESIS)
+    take(chain, [builder.statement(key, unknown, sequence=1) for key in ADMINISTRATORS[:2]])
     chain.accept_block(parted.light[1], now_ms=NOW_MS)
     restarted = chain_with(store=store)
     assert restarted.checkpoint_height == parted.light[0].header.height
