@@ -123,7 +123,7 @@ def _has_truth(cell: object, *, truth: bool) -> bool:
     return _truth(cell) is truth or _number(cell) == int(truth)
 
 
-def _number(cell: object) -> float | None:
+def _number(cell: object) -> int | float | None:
     if isinstance(cell, str) and (found := _NUMBER.fullmatch(cell.strip())):
         return float(found[0]) if found[1] or found[2] else int(found[0])
     if isinstance(cell, Decimal):
