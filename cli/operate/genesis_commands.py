@@ -45,7 +45,7 @@ They repeat the keys of `network_presets.PRESETS`, so that the help page need no
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _GenesisOptions:
-    """What `network init` is told about a new network, apart from its administrators and active producers."""
+    """The options of `network init` that describe a new network, apart from its administrators and active producers."""
 
     name: str
     reserve: str | None
