@@ -22,6 +22,8 @@ ATTRIBUTES: Final[dict[str, dict[str, float]]] = {
 """
 PERSON_ATTRIBUTES: Final = ("age", "sex", "skin")
 """The attributes that belong to the person. The others may differ between the images of one person."""
+GROUPS: Final = {"age": {"adult": ("20-29", "30-49", "50-69", "70+")}}
+"""Names that a user may give for several values of an attribute. A stage records the values, which every release reads."""
 
 SAMPLING: Final = "facechain-portrait-sampling-1"
 SAMPLINGS: Final = {
@@ -53,7 +55,7 @@ class PortraitOptions:
 
     @classmethod
     def parse(cls, restrictions: Iterable[str] = (), *, per_person: int = 1, variety: str = "normal") -> Self:
-        """Read restrictions such as `age=20-29,30-49`. Order, letter case and repetition make no difference.
+        """Read restrictions such as `age=3-9,adult`. Order, letter case and repetition make no difference.
 
         Raises:
             ConfigError: a name or value is unknown. The message lists the right ones.
@@ -66,13 +68,14 @@ class PortraitOptions:
                     f"there is no attribute {name!r:.80}",
                     hint=f"write NAME=VALUE,VALUE with one of the names {', '.join(ATTRIBUTES)}",
                 )
+            groups = GROUPS.get(name, {})
             for value in map(str.strip, values.split(",")):
-                if value not in ATTRIBUTES[name]:
+                if value not in ATTRIBUTES[name] and value not in groups:
                     raise ConfigError(
                         f"{name} has no value {value!r:.80}",
-                        hint=f"choose from {', '.join(ATTRIBUTES[name])}",
+                        hint=f"choose from {', '.join([*ATTRIBUTES[name], *groups])}",
                     )
-                chosen.setdefault(name, set()).add(value)
+                chosen.setdefault(name, set()).update(groups.get(value, (value,)))
         allowed = tuple(
             (name, tuple(value for value in values if value in chosen[name]))
             for name, values in ATTRIBUTES.items()

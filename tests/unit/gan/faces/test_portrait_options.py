@@ -95,3 +95,9 @@ def test_a_wrong_name_or_value_gets_the_right_ones(wrong, right):
     with pytest.raises(ConfigError) as caught:
         PortraitOptions.parse([wrong])
     assert right in caught.value.diagnostics()
+
+
+def test_adult_is_recorded_as_the_groups_from_20_on():
+    options = PortraitOptions.parse(["Age=Adult,3-9"])
+    assert options == PortraitOptions.parse(["age=3-9,20-29,30-49,50-69,70+"])
+    assert options.details()["with"] == "age=3-9,20-29,30-49,50-69,70+"
