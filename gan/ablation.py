@@ -1,4 +1,4 @@
-"""Measure the effect of self-attention, label smoothing and the feature space that is used for clustering.
+"""Measure the effect of self-attention, label smoothing, training within clusters, and the space of clustering.
 
 The PPSA-GAN paper only describes this ablation study. Here each variant is trained several times with
 different seeds. A difference between variants counts only if it is clearly larger than the spread between the
@@ -27,7 +27,7 @@ from .faces.generation import Renderer
 from .json_files import canonical_json
 from .metrics.extractors import FeatureNetwork
 from .metrics.frechet import frechet_distance
-from .model.checkpoints import load_generator, newest_state
+from .model.checkpoints import CHECKPOINTS, GENERATOR_FILE, load_generator, newest_state
 from .model.config import TrainingConfig, override, to_json
 from .model.latents import derive_seed
 from .training.train_generator import TrainingRun
@@ -38,7 +38,12 @@ VARIANTS: Final = {
     "hard labels": ("loss.real_label_low=1", "loss.fake_label_high=0"),
 }
 """The versions of the GAN that the ablation study compares: each one's name, and the settings that it changes."""
+WITHIN_CLUSTERS: Final = "within clusters"
+"""The name of the optional version whose mini-batches each come from one cluster of the training faces (section 5.5)."""
+CURVE_POINTS: Final = 4
+"""How often that version and the first are measured during a run, to compare how fast they converge."""
 ROW_FILE = "row.json"
+CURVE_FILE = "curve.json"
 RENDER_SEED = bytes(32)
 
 OnStep = Callable[[str], object]
@@ -53,6 +58,8 @@ class TrainingRow:
     distances: tuple[float, ...]
     """For each training seed, the Fréchet distance between generated faces and those of held-out people."""
     images_per_second: float
+    curves: tuple[Mapping[str, float], ...] = ()
+    """For each training seed, the distance by the number of images seen. Empty unless training within clusters is studied."""
 
     def to_json(self) -> dict[str, object]:
         spread = float(np.std(self.distances, ddof=1)) if len(self.distances) > 1 else None
@@ -63,6 +70,7 @@ class TrainingRow:
             "mean": round(float(np.mean(self.distances)), 3),
             "deviation_between_seeds": None if spread is None else round(spread, 3),
             "images_per_second": round(self.images_per_second, 1),
+            **({"curves": [dict(curve) for curve in self.curves]} if self.curves else {}),
         }
 
 
@@ -107,6 +115,8 @@ class AblationOptions:
     """Number of faces to generate for measuring a generator's quality (Fréchet distance), and for clustering."""
     clusters: int
     holdout_share: float
+    within_clusters: bool = False
+    """Whether to add the version `WITHIN_CLUSTERS`. The training faces are then divided into `clusters` clusters."""
 
 
 def run_trainings(
@@ -126,22 +136,38 @@ def run_trainings(
     """
     _, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     unseen = network.features(held_out.images).pooled
+
+    def measure(generator: Path) -> float:
+        return frechet_distance(network.features(generate(generator, options.count, device)).pooled, unseen)
+
     rows = []
-    for variant, overrides in VARIANTS.items():
-        results = []
+    variants = {**VARIANTS, WITHIN_CLUSTERS: ()} if options.within_clusters else VARIANTS
+    for variant, overrides in variants.items():
+        results, curves = [], []
         for seed in range(options.seeds):
             on_step(f"{variant}, seed {seed}")
             config = override(replace(preset, seed=seed, total_images=options.images), overrides)
             folder = out / f"{variant.replace(' ', '-')}-{seed}"
             results.append(
-                _train_once(config, faces, network, unseen, folder, options=options, device=device)
+                _train_once(
+                    config,
+                    faces,
+                    measure,
+                    folder,
+                    options=options,
+                    device=device,
+                    within_clusters=variant == WITHIN_CLUSTERS,
+                )
             )
+            if options.within_clusters and not overrides:
+                curves.append(_curve(folder, measure))
         rows.append(
             TrainingRow(
                 variant=variant,
                 overrides=overrides,
                 distances=tuple(row["distance"] for row in results),
                 images_per_second=float(np.mean([row["images_per_second"] for row in results])),
+                curves=tuple(curves),
             )
         )
     return rows
@@ -198,15 +224,17 @@ def write_ablation(
 def _train_once(
     config: TrainingConfig,
     faces: FaceSet,
-    network: FeatureNetwork,
-    unseen: np.ndarray[tuple[int, ...], np.dtype[np.float64]],
+    measure: Callable[[Path], float],
     folder: Path,
     *,
     options: AblationOptions,
     device: Device,
+    within_clusters: bool,
 ) -> dict[str, float]:
     path = folder / ROW_FILE
     budget = {"config": json.loads(to_json(config)), "count": options.count, "data": faces.digest}
+    if within_clusters:
+        budget["clusters"] = options.clusters
     if path.is_file():
         row = json.loads(path.read_text())
         if row.pop("budget") != budget:
@@ -222,13 +250,26 @@ def _train_once(
         holdout_share=options.holdout_share,
         resume=newest_state(folder) is not None,
     )
-    result = run.run(checkpoint_images=options.images)
+    if within_clusters:
+        clustering = ClusteringOptions(clusters=options.clusters)
+        run.trainer.draw_within(
+            cluster_images(run.training.images, options=clustering, seed=RENDER_SEED).labels
+        )
+    result = run.run(checkpoint_images=options.images // (CURVE_POINTS if options.within_clusters else 1))
     run.close()
-    images = generate(result.generator, options.count, device)
-    distance = frechet_distance(network.features(images).pooled, unseen)
-    found = {"distance": distance, "images_per_second": result.images_per_second}
+    found = {"distance": measure(result.generator), "images_per_second": result.images_per_second}
     write_atomically(path, lambda target: target.write_bytes(canonical_json({**found, "budget": budget})))
     return found
+
+
+def _curve(folder: Path, measure: Callable[[Path], float]) -> dict[str, float]:
+    """Return the distance at each checkpoint of a finished run, by the number of images seen."""
+    path = folder / CURVE_FILE
+    if not path.is_file():
+        generators = sorted((folder / CHECKPOINTS).glob(f"*/{GENERATOR_FILE}"))
+        curve = {str(int(generator.parent.name)): round(measure(generator), 3) for generator in generators}
+        write_atomically(path, lambda target: target.write_bytes(canonical_json(curve)))
+    return dict(sorted(json.loads(path.read_text()).items(), key=lambda point: int(point[0])))
 
 
 def generate(generator: Path, count: int, device: Device) -> Pixels:

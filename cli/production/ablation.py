@@ -1,6 +1,7 @@
 """`facechain ablation` varies one design choice of the face generator at a time, and measures the effect.
 
-The choices are self-attention, label smoothing, and the features by which generated faces are clustered.
+The choices are self-attention, label smoothing, training within clusters, and the features by which generated faces
+are clustered.
 """
 
 from pathlib import Path
@@ -38,6 +39,11 @@ from ..common.output import emit, say
     help="Faces to generate for each distance and for clustering.",
 )
 @click.option("--clusters", type=click.IntRange(2), default=125, help="Number of clusters.")
+@click.option(
+    "--within-clusters",
+    is_flag=True,
+    help="Add a variant in which each mini-batch comes from one cluster of the training faces.",
+)
 @training_holdout_option
 @device_option
 @json_option
@@ -50,6 +56,7 @@ def ablation(
     seeds: int,
     count: int,
     clusters: int,
+    within_clusters: bool,
     holdout_share: float,
     device: str,
     as_json: bool,
@@ -68,7 +75,12 @@ def ablation(
 
     config = find_preset(preset)
     options = study.AblationOptions(
-        images=images, seeds=seeds, count=count, clusters=clusters, holdout_share=holdout_share
+        images=images,
+        seeds=seeds,
+        count=count,
+        clusters=clusters,
+        holdout_share=holdout_share,
+        within_clusters=within_clusters,
     )
     faces = load_faces(data, config.generator.resolution)
     where = open_device(device, bf16=config.bf16)
@@ -103,8 +115,11 @@ def _lines(document: dict[str, Any]) -> list[str]:
         spread = row["deviation_between_seeds"]
         between = f" ± {spread:g} between seeds" if spread is not None else ""
         lines.append(
-            f"  {row['variant']:<14} {row['mean']:g}{between}  ({row['images_per_second']:g} images/s)"
+            f"  {row['variant']:<15} {row['mean']:g}{between}  ({row['images_per_second']:g} images/s)"
         )
+        for seed, curve in enumerate(row.get("curves", ())):
+            points = ", ".join(f"{distance:.0f} after {int(seen):,}" for seen, distance in curve.items())
+            lines.append(f"    seed {seed}: {points}")
     lines.append(f"clusters of {document['count']:,} faces")
     lines += [
         f"  {row['space']:<32} silhouette {row['silhouette_here']} here, {row['silhouette_pixels']} in pixels; "

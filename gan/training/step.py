@@ -12,6 +12,7 @@ from functools import partial
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
@@ -26,7 +27,7 @@ from ..model.losses import discriminator_loss, generator_loss, generator_share, 
 from ..model.matrix_convolutions import use_fast_cpu_layers
 from ..model.networks import make_discriminator, make_generator
 from ..model.schedule import StepHyperparameters, settings_at
-from .batch_order import batch_indices
+from .batch_order import ClusterBatches, batch_indices
 from .distributed import ALONE, ProcessGroup
 from .starting_weights import StartingWeights
 
@@ -89,6 +90,7 @@ class Trainer:
         self._g_adam = self._make_adam(self.generator)
         self._d_adam = self._make_adam(self.discriminator)
         self._images = torch.from_numpy(np.ascontiguousarray(images.transpose(0, 3, 1, 2))).to(where)
+        self._batch_order: Callable[..., NDArray[np.int64]] = partial(batch_indices, images=len(images))
         self._sums = {name: torch.zeros((), device=where) for name in MOMENTS}
         self._counted = 0
         self._penalties = 0
@@ -128,6 +130,13 @@ class Trainer:
             return
         self.generator.load_state_dict(state_tensors(start.state, "generator"))
         self.discriminator.load_state_dict(state_tensors(start.state, "discriminator"))
+
+    def draw_within(self, clusters: NDArray[np.int64]) -> None:
+        """Take each batch of real images from one cluster. `clusters` has the cluster of each training image.
+
+        No checkpoint records this, so call it again after resuming.
+        """
+        self._batch_order = ClusterBatches(np.repeat(clusters, len(self._images) // len(clusters)))
 
     def _make_adam(self, module: torch.nn.Module) -> torch.optim.Adam:
         return torch.optim.Adam(
@@ -251,7 +260,7 @@ class Trainer:
 
     def _real_batch(self, draw: torch.Generator) -> Tensor:
         seed_of = partial(derive, self.config.seed, "epoch")
-        indices = batch_indices(self.step, images=len(self._images), batch=self.config.batch, seed_of=seed_of)
+        indices = self._batch_order(self.step, batch=self.config.batch, seed_of=seed_of)
         chosen = torch.from_numpy(indices[self._share])
         flips = (torch.rand(self.config.batch, generator=draw) < FLIPPED)[self._share]
         where = self.device.torch_device

@@ -1,4 +1,5 @@
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -12,6 +13,7 @@ from facechain.gan.errors import ConfigError
 from facechain.gan.metrics.extractors import open_network
 from facechain.gan.model.config import override
 from facechain.gan.model.presets import PPSA_PAPER, TINY
+from facechain.gan.training.batch_order import ClusterBatches
 from support.faces import made_faces, write_zip
 
 FACES = made_faces(people=10, per_person=2)
@@ -62,3 +64,29 @@ def test_a_folder_of_another_budget_is_not_mixed_in(
     other = study.AblationOptions(images=8, seeds=1, count=6, clusters=2, holdout_share=0.4)
     with pytest.raises(ConfigError, match="another budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=other, device=cpu)
+
+
+def test_each_batch_comes_from_one_cluster_and_an_epoch_shows_every_image():
+    clusters = np.random.default_rng(0).permutation(np.repeat([0, 2, 5], [9, 2, 8]))
+    order = ClusterBatches(clusters)
+    first, second = ([order(step, batch=4, seed_of=int) for step in range(at, at + 6)] for at in (0, 6))
+    for epoch in (first, second):
+        assert [(len(batch), len(set(clusters[batch]))) for batch in epoch] == [(4, 1)] * 6
+        assert set(np.concatenate(epoch)) == set(range(19))
+    assert not np.array_equal(first, second)
+
+
+def test_training_within_clusters_is_a_further_variant_with_curves(tmp_path, cpu, monkeypatch):
+    monkeypatch.setattr(study, "VARIANTS", {"as printed": ()})
+    network = open_network("efficientnet-lite0")
+    options = study.AblationOptions(
+        images=2 * TINY.batch, seeds=1, count=5, clusters=2, holdout_share=0.4, within_clusters=True
+    )
+    rows = study.run_trainings(TINY, FACES, network, tmp_path, options=options, device=cpu)
+    assert [row.variant for row in rows] == ["as printed", "within clusters"]
+    assert rows[0].distances != rows[1].distances
+    for row in rows:
+        assert list(row.curves[0]) == [str(TINY.batch), str(2 * TINY.batch)]
+        assert row.curves[0][str(2 * TINY.batch)] == round(row.distances[0], 3)
+    with pytest.raises(ConfigError, match="another budget"):
+        study.run_trainings(TINY, FACES, network, tmp_path, options=replace(options, clusters=3), device=cpu)
