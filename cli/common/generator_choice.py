@@ -153,14 +153,14 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
             multiple=True,
             metavar="NAME=VALUE,...",
             help="Draw only portraits with one of these values of age, sex, skin, yaw, smile or glasses, such as "
-            "age=20-29,30-49. Repeat it for several attributes. [default: balanced in age, sex and skin]",
+            "age=adult or age=20-29,30-49. Repeat it for several attributes. [default: balanced in age, sex and skin]",
         ),
         click.option(
             "--variety",
-            type=click.Choice(["low", "normal", "high"], case_sensitive=False),
+            type=click.Choice(["studio", "low", "normal", "high"], case_sensitive=False),
             default="normal",
-            help="How much portraits differ. low has the fewest flaws, for avatars. high varies each person's "
-            "images more, for training recognisers.",
+            help="How portraits differ. studio is well lit and has the fewest flaws, for avatars and demos. low has "
+            "typical faces. high varies each person's images more, for training recognisers.",
         ),
         micro_batch_option,
         device_option,

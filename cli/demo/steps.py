@@ -159,7 +159,7 @@ class Demonstration:
         self.say(f"2/7 producing {IMAGES:,} faces in {CLUSTERS} clusters with the generator {GENERATOR}")
         done = self._command(
             *("produce", "--generator", GENERATOR, "--count", str(IMAGES), "--clusters", str(CLUSTERS)),
-            *("--variety", "low", "--out", str(self._batch)),
+            *("--variety", "studio", "--out", str(self._batch)),
             *("--key", PRODUCER, "--data-dir", str(self.network.record.wallet.root), "--api", str(miner.url)),
             *("--wait", "1", "--json"),
             seconds=PRODUCE_SECONDS,

@@ -26,7 +26,7 @@ from facechain.media.anonymization import ALIGNED, anonymize_image
 IMAGES: Final = Path(__file__).parents[1] / "img"
 SEED: Final = "readme"
 FACES: Final = 24
-PORTRAITS: Final = ("--generator=portraits", "--variety=low")
+PORTRAITS: Final = ("--generator=portraits", "--variety=studio", "--with=age=adult")
 GENERATORS: Final = {"anonymized": ("--generator=celeba-32",), "answer": ("--generator=portraits",)}
 """The images that show other faces. The anonymiser needs CelebA's framing to work without a detector."""
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome")
@@ -73,13 +73,14 @@ def grid(images: Sequence[Image.Image], *, columns: int, side: int, gap: int = 4
 
 
 def generated(faces: Sequence[Image.Image], _work: Path) -> Image.Image:
-    """Return the first faces of the generator `portraits`, in their order and at their own size."""
+    """Return the first adults of the generator `portraits`, in their order and at their own size."""
     return grid(faces, columns=8, side=faces[0].width)
 
 
 def varieties(_faces: Sequence[Image.Image], _work: Path) -> Image.Image:
     """Return the first four people, twice each, with a row for each variety."""
-    rows = (Portraits(SEED, count=8, per_person=2, variety=variety) for variety in ("low", "normal", "high"))
+    names = ("studio", "low", "normal", "high")
+    rows = (Portraits(SEED, count=8, per_person=2, variety=variety) for variety in names)
     return grid([Image.fromarray(image) for row in rows for image, _ in row], columns=8, side=128)
 
 

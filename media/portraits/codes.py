@@ -15,9 +15,10 @@ from numpy.typing import NDArray
 from ...consensus.latent_vectors import OFFSET, SCALE, UNIFORMS_PER_VALUE, latent_stream
 from .labels import PortraitRequest, portrait_request
 from .options import ATTRIBUTES, PortraitOptions
-from .varieties import MAX_JITTER, PART_SIZES, UNIT, VARIETIES
+from .varieties import IDENTITY_SIZES, MAX_JITTER, PART_SIZES, UNIT, VARIETIES
 
 PERSON: Final = slice(0, 96)
+IDENTITY: Final = slice(0, PART_SIZES[0])
 SCENE: Final = slice(PERSON.stop, 122)
 REQUESTED: Final = slice(SCENE.stop, SCENE.stop + len(ATTRIBUTES))
 DIMENSION: Final = REQUESTED.stop
@@ -54,6 +55,13 @@ def portrait_codes(
     codes[:, : REQUESTED.start] = (
         person * np.repeat(variety.person, PART_SIZES) + image * np.repeat(variety.image, PART_SIZES)
     ) // UNIT
+    for code, request in zip(codes, requests, strict=True):
+        if limits := variety.identity_limits.get(request.attributes["skin"]):
+            largest = np.repeat(limits, IDENTITY_SIZES) * sixteenth
+            code[IDENTITY] = code[IDENTITY].clip(-largest, largest)
+        for label in request.attributes.items():
+            for column, shift in variety.label_shifts.get(label, {}).items():
+                code[column] += shift * sixteenth
     for column, shift in variety.shifts.items():
         codes[:, column] += shift * sixteenth
     for name, column in COLUMNS.items():

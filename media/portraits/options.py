@@ -18,7 +18,8 @@ ATTRIBUTES: Final[dict[str, dict[str, float]]] = {
 }
 """The attributes in the order of their columns. Each maps the names of its values to the numbers in a code.
 
-`skin` is the lightness of the skin in the image. `yaw` is the side of the image towards which the face is turned.
+`skin` is the lightness of the skin in the image, which only the variety `studio` keeps apart from the light.
+`yaw` is the side of the image towards which the face is turned.
 """
 PERSON_ATTRIBUTES: Final = ("age", "sex", "skin")
 """The attributes that belong to the person. The others may differ between the images of one person."""
@@ -30,6 +31,7 @@ SAMPLINGS: Final = {
     "low": "facechain-portrait-sampling-low-1",
     "normal": SAMPLING,
     "high": "facechain-portrait-sampling-high-1",
+    "studio": "facechain-portrait-sampling-studio-1",
 }
 """For each variety, the name of the rules that lead from a seed to the generator's input. A stage records it."""
 MAX_PER_PERSON: Final = 1_000

@@ -55,18 +55,34 @@ def labels_of(seed, index, details):
     return labels
 
 
+def adjust_for_studio(x, labels):
+    first, middle_start, last, last_start, dark, medium_dark, other = numbers(
+        re.search(r"L is (.+?) It then adds", SECTION, re.DOTALL)[1].replace("medium-dark", "")
+    )
+    middle = {"dark": dark, "medium-dark": medium_dark}.get(labels["skin"], other)
+    for k in range(56):
+        limit = 4096 * (first if k < middle_start else middle if k < last_start else last)
+        x[k] = max(-limit, min(limit, x[k]))
+    for label in ("any", *(f"`{name}={value}`" for name, value in labels.items())):
+        for row in re.findall(rf"^\| {re.escape(label)} \|(.+)", SECTION, re.MULTILINE):
+            for k, s in re.findall(r"(\d+): (-?\d+)", row.replace("−", "-")):
+                x[int(k)] += 4096 * int(s)
+
+
 def input_of(seed, index, labels, variety):
     person, image, x = latent_integers(seed, labels["person"], 122), latent_integers(seed, index, 224), []
     for row in WEIGHTS:
         (first, last), (a, b) = numbers(row[0]), numbers(row[2 + variety])
         x += [(a * person[k] + b * image[k + 128 if k < 96 else k]) // 16 for k in range(first, last + 1)]
     if variety == 1:
-        for sign, columns in zip((1, -1), re.findall(r"at k = ([\d, and]+)", SECTION), strict=True):
+        for sign, columns in zip((1, -1), re.findall(r"40960 at k = ([\d, and]+)", SECTION), strict=True):
             for k in numbers(columns):
                 x[k] += sign * 40960
+    if variety == 3:
+        adjust_for_studio(x, labels)
     for row, (name, values) in zip(ATTRIBUTES, VALUES.items(), strict=True):
-        v = numbers(row[4 if variety == 1 else 3])[values.index(labels[name])]
-        j = int(row[5]) if variety == 2 else 0
+        v = numbers(row[(3, 4, 3, 5)[variety]])[values.index(labels[name])]
+        j = int(row[6]) if variety == 2 else 0
         x.append(4096 * v + max(-28672, min(28672, j * image[int(row[0])] // 16)))
     return x
 

@@ -70,7 +70,15 @@ def test_a_variety_keeps_the_labels_and_each_label_is_nearest_to_its_number(vari
         assert [list(values)[place] for place in nearest] == [row.attributes[name] for row in requests]
 
 
-@pytest.mark.parametrize("variety", ["low", "normal", "High"])
+def test_studio_keeps_the_labels_and_the_order_of_their_numbers():
+    codes, requests = portrait_codes(SEED, range(300), PortraitOptions(variety="studio"))
+    assert requests == portrait_codes(SEED, range(300), PortraitOptions())[1]
+    for name, values in ATTRIBUTES.items():
+        ranks = np.unique(codes[:, COLUMNS[name]], return_inverse=True)[1]
+        assert [list(values)[rank] for rank in ranks] == [row.attributes[name] for row in requests]
+
+
+@pytest.mark.parametrize("variety", ["studio", "low", "normal", "High"])
 def test_spelling_and_order_do_not_matter_and_a_stage_gives_the_options_back(variety):
     options = PortraitOptions.parse(
         ["Sex = Female", "age=30-49", "age=20-29, 30-49"], per_person=4, variety=variety

@@ -11,9 +11,11 @@ from torch.utils.data import DataLoader
 from facechain.cli.main import run
 from facechain.gan import Portraits
 from facechain.gan.errors import ConfigError
+from facechain.media.portraits.options import ATTRIBUTES
+from support.portrait_light import face_levels
 
 
-@pytest.mark.parametrize("variety", ["low", "normal", "high"])
+@pytest.mark.parametrize("variety", ["studio", "low", "normal", "high"])
 def test_images_and_labels_equal_those_of_the_command(tmp_path, variety):
     command = f"generate --generator portraits --seed 7 --count 4 --per-person 2 --with sex=male --variety {variety}"
     assert run([*command.split(), "--out", str(tmp_path / "faces")]) == 0
@@ -59,3 +61,21 @@ def test_indices_work_as_in_a_list():
 def test_a_wrong_argument_is_refused_at_once(wrong, message):
     with pytest.raises(ConfigError, match=message):
         Portraits(**{"seed": "a", "count": 1} | wrong)
+
+
+def test_studio_lights_every_skin_tone_and_keeps_the_tones_apart():
+    levels = [
+        face_levels(
+            [
+                image
+                for image, _ in Portraits(
+                    tone, count=16, variety="studio", restrictions=["age=adult", f"skin={tone}"]
+                )
+            ]
+        )
+        for tone in ATTRIBUTES["skin"]
+    ]
+    highlights, medians = np.transpose(levels)
+    assert highlights.min() >= 135
+    assert medians[0] <= 90
+    assert np.diff(medians).min() >= 10

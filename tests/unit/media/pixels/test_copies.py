@@ -16,7 +16,7 @@ def test_border_keeps_the_pixels_in_the_centre_of_a_plain_ground():
 
 
 @pytest.mark.parametrize("border", [False, True])
-@pytest.mark.parametrize(("size", "shape"), [(1, (1, 1)), (7, (4, 7)), (16, (8, 16)), (100, (50, 100))])
+@pytest.mark.parametrize("size, shape", [(1, (1, 1)), (7, (4, 7)), (16, (8, 16)), (100, (50, 100))])
 def test_size_is_the_longer_side_with_the_border(border, size, shape):
     assert make_copy(IMAGE, options=CopyOptions(border=border, size=size)).shape == (*shape, 3)
 
