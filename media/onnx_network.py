@@ -15,6 +15,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stdout
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -57,7 +58,7 @@ class OnnxNetwork:
     """A callable ONNX neural network on the CPU. It is thread-safe.
 
     If `threads` is given, it replaces the class's number of threads for this network. Without `optimize`, it loads
-    faster and runs slower.
+    faster and runs slower. A network with weights in other files needs `path`, its own file, beside which they lie.
 
     Raises:
         ValueError: `content` is not a network that ONNX Runtime can run.
@@ -70,9 +71,14 @@ class OnnxNetwork:
     Raise it only in a process that never forks: a forked child would wait for the missing threads when it exits.
     """
 
-    def __init__(self, content: bytes, *, threads: int | None = None, optimize: bool = True) -> None:
+    def __init__(
+        self, content: bytes, *, threads: int | None = None, optimize: bool = True, path: Path | None = None
+    ) -> None:
         self._content, self._threads = content, threads or self.threads
-        self._optimize = optimize
+        self._optimize, self._path = optimize, path
+        if path is not None:  # it shares no session, because the same content can come with other weights
+            self._session = self._load([_CPU])
+            return
         key = (content, self._threads, optimize)
         self._session = _SESSIONS[key] = _SESSIONS.get(key) or self._load([_CPU])
 
@@ -88,7 +94,10 @@ class OnnxNetwork:
         options.log_severity_level = _FATAL_ONLY
         with _builtin_errors():
             return runtime.InferenceSession(
-                self._content, options, providers=providers, enable_fallback=False
+                str(self._path) if self._path else self._content,
+                options,
+                providers=providers,
+                enable_fallback=False,
             )
 
     def on_cuda(self, settings: Mapping[str, str]) -> OnnxNetwork:
@@ -110,7 +119,7 @@ class OnnxNetwork:
             session = self._load([(_CUDA, dict(settings)), _CPU])
         if _CUDA not in session.get_providers():
             raise _unloaded_provider_error(printed.getvalue())
-        moved = OnnxNetwork(self._content, threads=self._threads)
+        moved = OnnxNetwork(self._content, threads=self._threads, path=self._path)
         moved._session = session
         return moved
 
@@ -126,7 +135,7 @@ class OnnxNetwork:
             return dict(self._session.get_modelmeta().custom_metadata_map)
 
     def __reduce__(self) -> tuple[object, ...]:
-        return OnnxNetwork, (self._content,)
+        return partial(OnnxNetwork, path=self._path), (self._content,)
 
     def __call__(self, **inputs: Floats) -> Floats:
         return self.outputs(**inputs)[0]

@@ -87,6 +87,7 @@ def _lines(report: "SetReport") -> list[str]:
                 ("real images", f"{method['references']:,}"),
                 ("threshold", f"{method['threshold']:.3f}"),
                 ("recogniser's SHA-256", method["recognizer_sha256"]),
+                ("recogniser's input", method["recognizer_input"]),
                 ("sheet for the operator only", report.sheet),
             )
         ),

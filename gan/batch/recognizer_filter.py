@@ -147,7 +147,8 @@ class RecognizerFilter:
         named = {name: who for part in split for name, who in zip(part.names, part.identities, strict=True)}
         faces = replace(views[0], identities=tuple(named.get(name, "") for name in views[0].names))
         self.path, self.names, self.census = path, faces.names, faces.census
-        self.reader = replace(reader, window=reader.window & try_recognizer(reader, path, faces))
+        trial = try_recognizer(reader, path, faces)
+        self.reader = replace(reader, window=reader.window & trial.window)
         both = reference_digest(*split) + reader.recognizer.digest
         self.reference_digest = hashlib.sha256(both.encode()).hexdigest()
         """A hash by which two processes can tell that they have the same faces and recogniser. It is never published."""
@@ -164,7 +165,7 @@ class RecognizerFilter:
         """How many held-out faces match a real face of another person. That is what chance gives."""
         self._identities = len(set(faces.identities) - {""})
         self._caveat = unnamed_caveat(*split, TOO_LENIENT)
-        self.warnings = list(self._caveat.values())
+        self.warnings = [*self._caveat.values(), *trial.warnings]
         """The reasons for which the filter may reject too little."""
         if self.without_face:
             self.warnings.append(no_face_warning(self.without_face, "real images"))
@@ -194,7 +195,7 @@ class RecognizerFilter:
         return {
             "features": "onnx-recognizer-and-pixels",
             "recognizer_sha256": recognizer.digest,
-            "recognizer_input": "0 to 255" if recognizer.takes_bytes else "-1 to 1",
+            "recognizer_input": str(recognizer.form),
             "references": len(self.names),
             "references_without_face": len(self.without_face),
             "reference_identities": self._identities,

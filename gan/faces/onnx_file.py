@@ -39,7 +39,8 @@ _CHILDREN: Final[dict[str, dict[int, str]]] = {
         23: "sparse tensor",
     },
     "sparse tensor": {1: "tensor", 2: "tensor"},
-    "tensor": {},
+    "tensor": {13: "entry"},
+    "entry": {},
 }
 """For each kind of message, the numbers of the fields that can contain operators or weights, and their kinds."""
 _NODE_INPUT, _NODE_OUTPUT, _NODE_OPERATOR, _NODE_DOMAIN = 1, 2, 4, 7
@@ -47,6 +48,7 @@ _FUNCTION_NAME, _FUNCTION_INPUT, _FUNCTION_DOMAIN = 1, 4, 10
 _ATTRIBUTE_REFERENCE = 21
 _TENSOR_INTEGERS, _TENSOR_NAME, _TENSOR_RAW_DATA = 5, 8, 9
 _TENSOR_EXTERNAL_DATA, _TENSOR_LOCATION = 13, 14
+_ENTRY_KEY, _ENTRY_VALUE = 1, 2
 _VARINT, _LENGTH_DELIMITED = 0, 2
 _FIXED_BYTES: Final = {1: 8, 5: 4}
 _RUNTIME_DOMAINS: Final = ("com.microsoft", "com.ms.", "org.pytorch", "ai.onnx")
@@ -90,6 +92,19 @@ def check_onnx(content: bytes) -> None:
             )
     dropouts.check()
     _check_inlined_size(calls)
+
+
+def weight_files(content: bytes) -> list[str]:
+    """Return the sorted names of the other files in which an ONNX model keeps weights (external data).
+
+    Raises:
+        OnnxRefused: `content` is no ONNX model.
+    """
+    names = set()
+    for kind, fields in _Reader().messages("model", memoryview(content), 0):
+        if kind == "entry" and _text(fields, _ENTRY_KEY) == "location":
+            names.add(_text(fields, _ENTRY_VALUE))
+    return sorted(names)
 
 
 def _check_inlined_size(calls: Mapping[tuple[str, str] | None, Mapping[tuple[str, str], int]]) -> None:

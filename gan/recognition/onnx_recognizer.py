@@ -1,6 +1,6 @@
 """Run a face recogniser that the user gives as an ONNX file in ArcFace's usual form.
 
-It takes one aligned RGB face of 112 x 112 pixels, and returns one vector. Other sizes, such as SphereFace's 96 x 112,
+It takes one aligned face of 112 x 112 pixels, and returns one vector. Other sizes, such as SphereFace's 96 x 112,
 and channels in the last place are accepted too. A similarity transform brings the eyes, the nose and the corners of the
 mouth closest to `FIVE_POINTS`.
 """
@@ -17,10 +17,12 @@ import cv2
 import numpy as np
 
 from ...media.anonymization.alignment import Array, Placement
-from ...media.anonymization.crop_geometry_and_attributes import Floats, to_planes
+from ...media.anonymization.crop_geometry_and_attributes import Floats
 from ...media.onnx_network import OnnxNetwork
 from ..data.datasets import Pixels
 from ..errors import ConfigError
+from ..faces.onnx_file import OnnxRefused, weight_files
+from .input_forms import InputForm
 from .similarity import unit_rows
 
 SIDE: Final = 112
@@ -96,18 +98,22 @@ class OnnxRecognizer:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.takes_bytes = False
-        """Whether the network gets values from 0 to 255, because it scales them itself. Usually they are from -1 to 1."""
+        self.form = InputForm()
+        """How the network gets its pixels. `recognizer_trial` finds the right form."""
         try:
             if path.stat().st_size > FILE_BYTES_MAX:
                 raise self._refusal("it is larger than 2 GiB")
             content = path.read_bytes()
-            self._network = OnnxNetwork(content)
+            weights = self._weight_files(content)
+            self.digest = _hash_of_all(content, weights)
+            """The SHA-256 of the file, followed by its files of weights in the order of their names."""
+            self._network = OnnxNetwork(content, path=path.absolute() if weights else None)
         except OSError as error:
-            raise ConfigError(f"cannot read the recogniser {path}: {error.strerror}") from error
+            raise ConfigError(
+                f"cannot read the recogniser {error.filename or path}: {error.strerror}"
+            ) from error
         except ValueError as error:
             raise self._refusal(f"ONNX Runtime cannot load it ({error!s:.200})") from error
-        self.digest = hashlib.sha256(content).hexdigest()
         self._input, self._has_planes, self.height, self.width = self._read_input()
         self._points = (FIVE_POINTS - SIDE / 2) * self.height / SIDE + self.width / 2
         ramp = np.indices((self.height, self.width, RGB)).sum(axis=0).astype(np.uint8)
@@ -118,6 +124,21 @@ class OnnxRecognizer:
         crops = (window.apply(self._crop(*face)) for face in faces)
         rows = [self._run(crop) + self._run(crop[:, ::-1]) if mirror else self._run(crop) for crop in crops]
         return unit_rows(np.array(rows, dtype=np.float32).reshape(-1, self.dimensions))
+
+    def _weight_files(self, content: bytes) -> list[Path]:
+        try:
+            names = weight_files(content)
+        except OnnxRefused:
+            return []  # ONNX Runtime says what is wrong with the file
+        for name in names:
+            if Path(name).is_absolute() or ".." in Path(name).parts:
+                raise self._refusal(f"it names weights outside its folder, in {name!r:.80}")
+            if not (self.path.parent / name).is_file():
+                raise ConfigError(
+                    f"the recogniser {self.path} keeps weights in the file {name!r:.80}, which is missing",
+                    hint="put that file into the recogniser's folder",
+                )
+        return [self.path.parent / name for name in names]
 
     def _read_input(self) -> tuple[str, bool, int, int]:
         """Return the name of the network's input, whether its channels come first, and its height and width."""
@@ -142,12 +163,10 @@ class OnnxRecognizer:
         return square[: self.height, : self.width]
 
     def _run(self, crop: Pixels) -> Floats:
-        planes = (
-            crop[None].transpose(0, 3, 1, 2).astype(np.float32) if self.takes_bytes else to_planes(crop[None])
-        )
+        image = self.form.apply(crop)[None]
         try:
             output = self._network(
-                **{self._input: planes if self._has_planes else planes.transpose(0, 2, 3, 1)}
+                **{self._input: image.transpose(0, 3, 1, 2) if self._has_planes else image}
             )
         except ValueError as error:
             raise self._refusal(f"it fails on one face ({error!s:.200})") from error
@@ -160,6 +179,14 @@ class OnnxRecognizer:
 
     def _refusal(self, reason: str) -> ConfigError:
         return ConfigError(f"{self.path} is not a face recogniser: {reason}", hint=FORM_HINT)
+
+
+def _hash_of_all(content: bytes, files: Sequence[Path]) -> str:
+    digest = hashlib.sha256(content)
+    for path in files:
+        with path.open("rb") as file:
+            hashlib.file_digest(file, lambda: digest)
+    return digest.hexdigest()
 
 
 def _fit(points: Array, landmarks: Array) -> Placement:

@@ -47,15 +47,29 @@ def write_real_people(folder):
     return folder
 
 
-def write_recognizer(path, *, shape=("N", 3, 112, 112), channels=(1, 3), gain=1.0, floor=-1.0, flat=True):
-    """Write a network that returns the means of some channels in 42 cells of the face. Values below `floor` are lost."""
+def write_recognizer(
+    path,
+    *,
+    shape=("N", 3, 112, 112),
+    channels=(1, 3),
+    rows=(44, 100),
+    gain=1.0,
+    floor=-1.0,
+    ceiling=1.0,
+    flat=True,
+):
+    """Write a network that returns the means of some channels in cells of 8x8 pixels, by default 42 of the face.
+
+    Values below `floor` and above `ceiling` are lost.
+    """
     has_planes = shape[1] == 3
     left = (shape[3] if has_planes and isinstance(shape[3], int) else 112) // 2 - 24
     constants = {
-        "starts": np.array([channels[0], 44, left]),
-        "ends": np.array([channels[1], 100, left + 48]),
+        "starts": np.array([channels[0], rows[0], left]),
+        "ends": np.array([channels[1], rows[1], left + 48]),
         "axes": np.array([1, 2, 3]),
         "floor": np.float32(floor),
+        "ceiling": np.float32(ceiling),
         "gain": np.float32(gain),
     }
     nodes = [
@@ -63,7 +77,7 @@ def write_recognizer(path, *, shape=("N", 3, 112, 112), channels=(1, 3), gain=1.
             "Transpose", ["face"], ["planes"], perm=[0, 1, 2, 3] if has_planes else [0, 3, 1, 2]
         ),
         helper.make_node("Slice", ["planes", "starts", "ends", "axes"], ["inner"]),
-        helper.make_node("Max", ["inner", "floor"], ["floored"]),
+        helper.make_node("Clip", ["inner", "floor", "ceiling"], ["floored"]),
         helper.make_node("AveragePool", ["floored"], ["cells"], kernel_shape=[8, 8], strides=[8, 8]),
         helper.make_node("ReduceMean", ["cells"], ["mean"]),
         helper.make_node("Sub", ["cells", "mean"], ["centred"]),

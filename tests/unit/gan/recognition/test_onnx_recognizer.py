@@ -1,6 +1,10 @@
 """Which files count as a face recogniser, and what it gets to see."""
 
+import hashlib
+from pathlib import Path
+
 import numpy as np
+import onnx
 import pytest
 
 from facechain.gan.errors import ConfigError
@@ -47,3 +51,46 @@ def test_a_wide_and_a_tight_image_are_equal_in_their_common_window():
     common = windows[0] & windows[1]
     assert windows[0] == WHOLE_CROP
     np.testing.assert_array_equal(common.apply(wide), np.pad(tight, ((24, 0), (10, 8), (0, 0)), "edge"))
+
+
+def write_in_two_files(folder, *, gain, location="r.onnx.data"):
+    folder.mkdir()
+    model = onnx.load(write_recognizer(folder / "r.onnx", gain=gain))
+    (tensor,) = (item for item in model.graph.initializer if item.name == "gain")
+    (folder / location).write_bytes(tensor.raw_data)
+    onnx.external_data_helper.set_external_data(tensor, location)
+    tensor.ClearField("raw_data")
+    (folder / "r.onnx").write_bytes(model.SerializeToString())
+    return folder / "r.onnx"
+
+
+def test_weights_in_a_second_file_are_found_from_any_folder_and_hashed(tmp_path, monkeypatch):
+    paths = [write_in_two_files(tmp_path / name, gain=gain) for name, gain in (("plus", 1), ("minus", -1))]
+    assert paths[0].read_bytes() == paths[1].read_bytes()
+    monkeypatch.chdir(tmp_path / "plus")
+    plus, minus = OnnxRecognizer(Path("r.onnx")), OnnxRecognizer(Path("../minus/r.onnx"))
+    face = [(photograph(1, side=112), FIVE_POINTS)]
+    assert np.vdot(plus.embed(face), minus.embed(face)) == pytest.approx(-1)
+    assert plus.digest != minus.digest
+    assert plus.digest == hashlib.sha256(paths[0].read_bytes() + Path("r.onnx.data").read_bytes()).hexdigest()
+
+
+def test_two_files_work_as_the_links_of_a_hub_cache(tmp_path):
+    path = write_in_two_files(tmp_path / "snapshot", gain=1)
+    digest = OnnxRecognizer(path).digest
+    (tmp_path / "blobs").mkdir()
+    for number, file in enumerate(list(path.parent.iterdir())):
+        file.symlink_to(file.rename(tmp_path / f"blobs/{number}"))
+    assert OnnxRecognizer(path).digest == digest
+
+
+def test_a_missing_file_of_weights_is_named(tmp_path):
+    path = write_in_two_files(tmp_path / "model", gain=1)
+    (tmp_path / "model/r.onnx.data").unlink()
+    with pytest.raises(ConfigError, match=r"weights in the file 'r\.onnx\.data', which is missing"):
+        OnnxRecognizer(path)
+
+
+def test_weights_outside_the_folder_are_refused(tmp_path):
+    with pytest.raises(ConfigError, match="outside its folder"):
+        OnnxRecognizer(write_in_two_files(tmp_path / "model", gain=1, location="../weights"))

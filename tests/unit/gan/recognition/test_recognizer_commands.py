@@ -132,7 +132,7 @@ def test_skin_tones_are_measured_in_a_set_without_labels_and_of_mixed_sizes(real
     assert (people["skin_tones"], list(people["by_skin_tone"])) == ("measured", ["dark", "light"])
 
 
-@pytest.mark.parametrize("network", [{"gain": 0.0}, {"channels": (0, 1)}])
+@pytest.mark.parametrize("network", [{"gain": 0.0}, {"rows": (0, 16)}])
 @pytest.mark.parametrize("second", ["another photograph", "an edited copy"])
 def test_a_network_that_cannot_tell_the_people_apart_is_refused(home, tmp_path, network, second):
     data = Path("real")
@@ -167,7 +167,7 @@ def test_a_saved_filter_is_opened_again_and_notices_another_recognizer(real, tmp
     saved = ReferenceFaces.from_json(json.loads(json.dumps(reference.to_json())))
     assert (saved, saved.recognition) == (reference, reference.recognition)
     assert "recognition" not in source.reference_faces(Path("real"), **options).to_json()
-    for_bytes = write_recognizer(tmp_path / "bytes.onnx", floor=1.0)
+    for_bytes = write_recognizer(tmp_path / "bytes.onnx", floor=3.0, ceiling=255)
     other = replace(saved, recognition=replace(saved.recognition, recognizer=for_bytes)).open_filter()
     assert other.reference_digest != real.reference_digest
     assert (real.facts()["recognizer_input"], other.facts()["recognizer_input"]) == ("-1 to 1", "0 to 255")
