@@ -4,9 +4,10 @@ from pathlib import Path
 
 import click
 
+from ...media.pixels.copies import MAX_SIZE, CopyOptions
 from ..common.generator_choice import GeneratorChoice, generator_choice_options
 from ..common.generator_options import batch_seed, seed_option, show
-from ..common.options import examples, json_option, path_option
+from ..common.options import bundle_options, examples, json_option, path_option
 from ..common.progress import progress_bar
 from ..help_pages import USUAL, SectionedCommand
 
@@ -14,12 +15,13 @@ from ..help_pages import USUAL, SectionedCommand
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--generator", "--count", "--out", "--seed", "--first"],
+        USUAL: ["--generator", "--count", "--out", "--seed", "--first", "--border", "--size"],
         "Portraits": ["--variety", "--per-person", "--with"],
         "Computing": ["--device", "--workers", "--micro-batch", "--checkpoint"],
     },
     epilog=examples(
-        "facechain generate --generator portraits --count 64 --out faces/",
+        "facechain generate --variety studio --with age=adult --count 64 --size 64 --seed 7 --out avatars/",
+        "facechain generate --variety studio --count 100 --border --seed ci --out test-faces/",
         "facechain generate --generator portraits --count 40 --per-person 4 --with sex=female --out faces/",
         "facechain generate --generator stylegan2.onnx --count 1000 --seed 7 --out faces/",
     ),
@@ -34,7 +36,16 @@ from ..help_pages import USUAL, SectionedCommand
     type=click.IntRange(1),
     help="Most micro-batches to generate at once. [default: one per processor, as far as memory allows]",
 )
+@click.option(
+    "--border",
+    is_flag=True,
+    help="Centre each image on a plain ground of twice its side. Many face detectors need that.",
+)
+@click.option(
+    "--size", type=click.IntRange(1, MAX_SIZE), help="Scale each image's longer side to this many pixels."
+)
 @json_option
+@bundle_options("copies", CopyOptions)
 def generate(
     *,
     count: int,
@@ -43,17 +54,16 @@ def generate(
     seed: str | None,
     choice: GeneratorChoice,
     workers: int | None,
+    copies: CopyOptions,
     as_json: bool,
 ) -> None:
     """Generate synthetic faces as PNG files.
 
-    On the same machine, the same generator, seed, options and index always give the same file. The faces are not
-    filtered, so use `produce` for images that you will publish.
+    On the same machine, the same generator, seed, options and index always give the same file, so a run can be
+    repeated into its own folder. The faces are not filtered, so use `produce` for images that you will publish.
     """
-    from ...gan.batch.provenance import generation_only
-    from ...gan.faces.generation import Renderer, write_images
-    from ...gan.faces.output_folder import record_hashes
-    from ...gan.provenance_records import write_stages
+    from ...gan.batch.generate_folder import generate_folder
+    from ...gan.faces.generation import Renderer
 
     value = batch_seed(seed)
     loaded, stages = choice.open()
@@ -67,19 +77,23 @@ def generate(
         portraits=choice.portraits(),
     )
     with progress_bar(count, "generate") as advance:
-        written = write_images(renderer, out, count=count, first=first, on_image=lambda: advance(1))
-    write_stages(out, generation_only(stages, written=written, loaded=loaded, renderer=renderer))
-    record_hashes(out, has_table=renderer.portraits is not None)
-    show(
-        {
-            "out": str(out),
-            "images": count,
-            "seed": value.hex(),
-            "micro_batch": micro_batch,
-            "device": renderer.facts["device"],
-            "checkpoint_sha256": loaded.digest.hex(),
-            "manifest_sha256": written.manifest_digest.hex(),
-            "images_per_second": round(written.images_per_second, 1),
-        },
-        as_json=as_json,
-    )
+        written, terms = generate_folder(
+            out,
+            loaded=loaded,
+            model_stages=stages,
+            renderer=renderer,
+            indices=range(first, first + count),
+            copies=copies,
+            on_image=lambda: advance(1),
+        )
+    result = {"out": str(out), "images": count, "seed": value.hex()}
+    if terms is not None:
+        result |= {"terms": terms.terms, "credit": "; ".join(terms.credits) or None}
+    details = {
+        "micro_batch": micro_batch,
+        "device": renderer.facts["device"],
+        "checkpoint_sha256": loaded.digest.hex(),
+        "manifest_sha256": written.manifest_digest.hex(),
+        "images_per_second": round(written.images_per_second, 1),
+    }
+    show(result | details, as_json=as_json)

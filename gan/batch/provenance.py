@@ -13,6 +13,7 @@ from ...consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
 from ...media.dataset.title import checked_title
 from ...media.marks.generator_model import VERSION_DETAIL, Model
+from ...media.pixels.copies import UNCHANGED, CopyOptions
 from ..clusters.clustering import Clustering, ClusteringOptions
 from ..clusters.stage_record import HISTOGRAM_BINS as HISTOGRAM_BINS  # noqa: PLC0414 - released under this path
 from ..clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - same
@@ -180,10 +181,19 @@ def generation_only(
     loaded: AnyGenerator,
     renderer: Renderer,
     device: Device | None = None,  # noqa: ARG001 - released; the renderer knows what computed
+    copies: CopyOptions = UNCHANGED,
 ) -> tuple[StageRecord, ...]:
-    """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
+    """Return the provenance records of images that were only generated, and neither filtered nor clustered.
+
+    The record of copies has no `sampling`, so that no release takes them for portraits or tries to regenerate them.
+    """
     facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, renderer.portraits, renderer.facts)
     facts |= {"count": written.count, "first_index": written.first}
+    if copies.changes(loaded.width, loaded.height):
+        width, height = copies.shape(loaded.width, loaded.height)
+        facts["copy"] = f"{width}x{height} with a border" if copies.border else f"{width}x{height}"
+        if "sampling" in facts:
+            facts["sampling_of_original"] = facts.pop("sampling")
     name, model = f"{written.count} images", find_label(model_stages, StageType.TRAINING)
     record = make_record(StageType.GENERATION, name, facts, source=model, artifact=written.manifest_digest)
     return extend(model_stages, record)

@@ -25,6 +25,7 @@ from ...media.dataset.layout import MANIFEST_FILE
 from ...media.dataset.people import portrait_columns
 from ...media.dataset.table import FILE_NAME, write_metadata
 from ...media.files.atomic_write import write_atomically
+from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from ...media.pixels.png_encoding import PNG_COMPRESSION as PNG_COMPRESSION  # noqa: PLC0414 - released under this path
 from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - same
 from ...media.system.resources import spare_memory_bytes, usable_cores
@@ -35,7 +36,7 @@ from ..model.latents import latent_batch
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
 from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - same
-from .output_folder import clear_output_folder
+from .output_folder import kept_image, own_leftovers, present_images
 from .portrait_options import PortraitOptions, portrait_codes
 
 if TYPE_CHECKING:
@@ -274,26 +275,44 @@ def write_images(
     count: int,
     first: int = 0,
     on_image: Callable[[], object] = lambda: None,
+    copies: CopyOptions = UNCHANGED,
 ) -> WrittenImages:
     """Generate `count` images, starting at index `first`, and save them as PNG files in the folder `out`.
 
     A list of the files' hashes and sizes (the manifest) is saved too, and for portraits a table of what each was
-    asked to show. Raises `ConfigError` if `out` already contains PNG files, or a file of the user's that would
-    be replaced.
+    asked to show. `copies` gives the images a border or another size. Images that `out` has already are compared
+    first, and kept. So a run can be repeated, and a stopped one continued.
+
+    Raises:
+        ConfigError: `out` contains other PNG files, or a file of the user's that would be replaced. Nothing has been
+            changed then.
     """
     out.mkdir(parents=True, exist_ok=True)
-    clear_output_folder(out, has_table=renderer.portraits is not None)
-    objects: list[ImageObject] = []
     started = time.monotonic()
-    for index, pixels in renderer.render(range(first, first + count)):
+    indices = range(first, first + count)
+    present = present_images(out, indices)
+    leftovers = own_leftovers(out, has_table=renderer.portraits is not None)
+
+    def generated(wanted: Sequence[int]) -> Iterator[tuple[int, Pixels]]:
+        for index, pixels in renderer.render(wanted):
+            yield index, pixels if copies == UNCHANGED else make_copy(pixels, options=copies)
+
+    described: dict[int, ImageObject] = {}
+    for index, pixels in generated(present):
+        if (data := kept_image(out / image_name(index), pixels)) is not None:
+            described[index] = describe_object(data)
+            on_image()
+    for path in leftovers:
+        path.unlink()
+    for index, pixels in generated([index for index in indices if index not in described]):
         data = encode_png(pixels)
         (out / image_name(index)).write_bytes(data)
-        objects.append(describe_object(data))
+        described[index] = describe_object(data)
         on_image()
+    objects = [described[index] for index in indices]
     manifest = manifest_bytes(objects)
     write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))
     if renderer.portraits is not None:
-        indices = range(first, first + count)
         write_metadata(
             out,
             (

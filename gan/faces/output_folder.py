@@ -1,7 +1,7 @@
 """Prepares the folder into which `facechain generate` writes, without overwriting anything of the user's.
 
-A script may move the images away and generate into the same folder again. The manifest, the table and the stage
-file of the earlier run are then replaced, unless the user has changed them. `stage.json` records their hashes for
+A script may repeat its command, or move the images away and generate others into the same folder. The manifest, the
+table, the terms and the stage file of the earlier run are then replaced, unless the user has changed them. `stage.json` records their hashes for
 that purpose. Files without such a record, as earlier releases left them, are recognised by their exact layout.
 """
 
@@ -9,54 +9,108 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE
+import numpy as np
+
+from ...media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
 from ...media.dataset.people import PERSON, PERSON_ID
 from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import write_file
+from ...media.pixels.limits import ImageRejected
+from ...media.pixels.pixel_hashing import decode_image
+from ...media.pixels.png_encoding import encode_png
 from ...media.portraits.options import ATTRIBUTES
+from ..data.datasets import Pixels
 from ..errors import ConfigError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import FORMAT as STAGES_FORMAT
+from .image_terms import ImageTerms
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 HASHES_FIELD: Final = "written_sha256"
 
+_IMAGE_NAME: Final = re.compile(r"([0-9]{8}|[1-9][0-9]{8,})\.png")
 _DAMAGE: Final = (OSError, ProducerError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
 
 
-def clear_output_folder(out: Path, *, has_table: bool) -> None:
-    """Delete what an earlier run left in `out` beside its images.
+def present_images(out: Path, indices: range) -> list[int]:
+    """Return in order the generator indices of the PNG files in `out`.
 
     Raises:
-        ConfigError: `out` has PNG files, or another file that would be overwritten. Nothing is deleted then.
+        ConfigError: a PNG file is not named as one of `indices`.
     """
-    names = sorted(path.name for path in out.iterdir())
-    # Some file systems ignore the case of letters.
-    if any(name.lower().endswith(".png") for name in names):
-        raise ConfigError(f"the output folder {out} already contains images", hint="choose another --out")
+    found = []
+    for path in out.iterdir():
+        if path.name.lower().endswith(".png"):  # some file systems ignore the case of letters
+            number = _IMAGE_NAME.fullmatch(path.name)
+            if not number or int(number[1]) not in indices or path.is_symlink() or not path.is_file():
+                raise _other_images(path)
+            found.append(int(number[1]))
+    return sorted(found)
+
+
+def kept_image(path: Path, pixels: Pixels) -> bytes | None:
+    """Return the content of an image file that has these pixels, or None if a stopped run wrote only its beginning.
+
+    Raises:
+        ConfigError: the file has another image.
+    """
+    found, expected = path.read_bytes(), encode_png(pixels)
+    if expected.startswith(found):
+        return found if found == expected else None
+    # Another version of the PNG library may have compressed the same pixels.
+    with suppress(ImageRejected):
+        image = decode_image(found)
+        if image.media_type == "image/png" and np.array_equal(image.to_array(), pixels):
+            return found
+    raise _other_images(path)
+
+
+def _other_images(path: Path) -> ConfigError:
+    return ConfigError(
+        f"the output folder {path.parent} already contains images that this run would not make, such as {path.name}",
+        hint="choose another --out, or repeat the earlier run's --seed and options",
+    )
+
+
+def own_leftovers(out: Path, *, has_table: bool) -> list[Path]:
+    """Return the files that an earlier run left in `out` beside its images, which a new run deletes.
+
+    Raises:
+        ConfigError: `out` has another file that would be overwritten.
+    """
     written = {MANIFEST_FILE, STAGE_FILE, *([METADATA_FILE] if has_table else [])}
     leftovers = _leftovers(out)
+    names = sorted(path.name for path in out.iterdir())
     if taken := [name for name in names if name.lower() in written and name not in leftovers]:
         raise ConfigError(
             f"the output folder {out} already contains {' and '.join(taken)}, which `generate` did not write or "
             "which has been changed",
             hint="move that away, or choose another --out",
         )
-    for name in leftovers:
-        (out / name).unlink()
+    return [out / name for name in leftovers]
 
 
-def record_hashes(out: Path, *, has_table: bool) -> None:
+def write_terms(out: Path, terms: ImageTerms) -> None:
+    """Write the images' terms and credit beside them, unless the user has put a file of that name there."""
+    if not os.path.lexists(out / TERMS_FILE):
+        write_file(out / TERMS_FILE, terms.text().encode())
+
+
+def record_hashes(out: Path, *, has_table: bool, terms: ImageTerms | None = None) -> None:
     """Add to `stage.json` the hashes by which a later run knows that the user has changed nothing."""
     content = json.loads((out / STAGE_FILE).read_bytes())
     hashes = {"stages": _hash_of_stages(content)}
     if has_table:
         hashes[METADATA_FILE] = _hash_of_file(out / METADATA_FILE)
+    if terms is not None:
+        hashes[TERMS_FILE] = hashlib.sha256(terms.text().encode()).hexdigest()
     write_file(out / STAGE_FILE, canonical_json({**content, HASHES_FIELD: hashes}))
 
 
@@ -69,6 +123,7 @@ def _leftovers(out: Path) -> list[str]:
     for name, is_own in (
         (MANIFEST_FILE, _is_manifest),
         (METADATA_FILE, _is_table),
+        (TERMS_FILE, _is_terms_file),
         (STAGE_FILE, _is_stage_file),
     ):
         with suppress(*_DAMAGE):
@@ -92,6 +147,10 @@ def _is_manifest(path: Path, stages: Mapping[str, Any]) -> bool:
         return False
     content = json.loads(data := path.read_bytes())
     return data == canonical_json({"format": MANIFEST_FORMAT, "objects": content["objects"]})
+
+
+def _is_terms_file(path: Path, stages: Mapping[str, Any]) -> bool:
+    return bool(stages[HASHES_FIELD][TERMS_FILE] == _hash_of_file(path))
 
 
 def _is_table(path: Path, stages: Mapping[str, Any]) -> bool:

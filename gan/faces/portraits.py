@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from ...consensus.latent_vectors import MAX_INDEX, SEED_BYTES
 from ...media.dataset.people import portrait_columns
+from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from ...media.portraits.options import PortraitOptions
 from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
 from ...media.regeneration import render_portrait
@@ -21,7 +22,7 @@ from ..model.latents import parse_seed
 class Portraits:
     """The images and labels that `facechain generate --generator portraits` writes, each generated when it is read.
 
-    `portraits[index]` is a pair: an RGB array of uint8 with the shape (128, 128, 3), and a dict with the columns of
+    `portraits[index]` is a pair: an RGB array of uint8, by default with the shape (128, 128, 3), and a dict with the columns of
     `metadata.jsonl`, such as `person` and `age`. The labels name what was requested. No release filter is applied.
 
     It computes on one core, and needs no PyTorch. Threads may share it, and it is a data set for PyTorch's
@@ -31,12 +32,16 @@ class Portraits:
         seed: text or a number, as for `--seed`, or the seed's 32 bytes.
         count: the number of images. An image does not depend on it.
         per_person: the number of consecutive images that show one person.
-        variety: `low` for avatars, `normal`, or `high` for training recognisers.
-        restrictions: values of `--with`, such as `["age=20-29,30-49", "glasses=no"]`.
+        variety: `studio` for avatars and test data, `low`, `normal`, or `high` for training recognisers.
+        restrictions: values of `--with`, such as `["age=adult", "glasses=no"]`.
+        border: centre each face on a plain ground of twice its side. Many face detectors need that.
+        size: the side to which each image is scaled, border included.
 
     Raises:
         ConfigError: an argument is unknown or out of range.
     """
+
+    _copies = UNCHANGED  # for an object that was pickled without it
 
     def __init__(
         self,
@@ -46,6 +51,8 @@ class Portraits:
         per_person: int = 1,
         variety: str = "normal",
         restrictions: Iterable[str] = (),
+        border: bool = False,
+        size: int | None = None,
     ) -> None:
         check_range("the number of images", count, 0, MAX_INDEX + 1)
         self._indices = range(count)
@@ -56,6 +63,7 @@ class Portraits:
             ).with_values(expected=f"{SEED_BYTES} bytes", got=str(len(self._seed)))
         restrictions = [restrictions] if isinstance(restrictions, str) else restrictions
         self._options = PortraitOptions.parse(restrictions, per_person=per_person, variety=variety)
+        self._copies = CopyOptions(border=border, size=size)
 
     def __len__(self) -> int:
         return len(self._indices)
@@ -67,7 +75,7 @@ class Portraits:
         pixels = render_portrait(
             PortraitRecipe(seed=self._seed, options=self._options), self._position(index)
         )
-        return pixels.to_array().copy(), self.labels(index)
+        return make_copy(pixels.to_array(), options=self._copies), self.labels(index)
 
     def labels(self, index: int) -> dict[str, Any]:
         """Return the labels of an image without generating it."""

@@ -46,6 +46,9 @@ class CopyOptions:
         return self.border or self.shape(width, height) != (width, height)
 
 
+UNCHANGED: Final = CopyOptions()
+
+
 def make_copy(pixels: NDArray[np.uint8], *, options: CopyOptions) -> NDArray[np.uint8]:
     """Return the copy of an RGB image (H, W, 3) as a new array."""
     import numpy as np

@@ -45,7 +45,9 @@ if TYPE_CHECKING:
 
 STAGES_FORMAT: Final = "facechain-stages-1"
 IMAGES: Final = f"{layout.IMAGES}/"
-SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, layout.METADATA_FILE})
+SIDECARS: Final = frozenset(
+    {MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE, layout.METADATA_FILE, layout.TERMS_FILE}
+)
 """Metadata files that `facechain generate` and `facechain mark` write next to their images."""
 
 MANIFEST_BYTES_MAX: Final = 2**28

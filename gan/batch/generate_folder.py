@@ -1,0 +1,40 @@
+"""Writes the folder of `facechain generate`: the images, their table, their provenance records and their terms."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+from ...media.pixels.copies import CopyOptions
+from ..faces.generation import AnyGenerator, Renderer, WrittenImages, write_images
+from ..faces.image_terms import ImageTerms
+from ..faces.output_folder import record_hashes, write_terms
+from ..provenance_records import StageRecord, write_stages
+from .provenance import generation_only
+
+
+def generate_folder(
+    out: Path,
+    *,
+    loaded: AnyGenerator,
+    model_stages: tuple[StageRecord, ...],
+    renderer: Renderer,
+    indices: range,
+    copies: CopyOptions,
+    on_image: Callable[[], object],
+) -> tuple[WrittenImages, ImageTerms | None]:
+    """Generate images into `out`. Return their summary, and their terms if the generator's records state any.
+
+    Raises:
+        ConfigError: `out` has other images, or a file of the user's that would be replaced.
+    """
+    written = write_images(
+        renderer, out, count=len(indices), first=indices.start, on_image=on_image, copies=copies
+    )
+    stages = generation_only(model_stages, written=written, loaded=loaded, renderer=renderer, copies=copies)
+    terms = ImageTerms.of(stages)
+    write_stages(out, stages)
+    record_hashes(out, has_table=renderer.portraits is not None, terms=terms)
+    if terms is not None:
+        write_terms(out, terms)
+    return written, terms

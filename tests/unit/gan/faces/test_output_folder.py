@@ -1,0 +1,105 @@
+"""The folder of `generate`: its terms, copies with a border or a size, and a second run into it."""
+
+import json
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.gan import Portraits
+from support.commands import failure, output
+
+COMMAND = (
+    "generate",
+    "--generator",
+    "portraits",
+    "--variety",
+    "studio",
+    "--seed",
+    "ci",
+    "--count",
+    "2",
+    "--out",
+    "faces",
+)
+FIRST, SECOND = Path("faces/00000000.png"), Path("faces/00000001.png")
+TERMS = Path("faces/LICENSE-IMAGES.md")
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def files():
+    return {path.name: path.read_bytes() for path in Path("faces").iterdir()}
+
+
+def generation_details():
+    return dict(json.loads(Path("faces/stage.json").read_text())["stages"][-1]["details"])
+
+
+def test_terms_and_credit_are_printed_and_written(capsys):
+    assert run(list(COMMAND)) == 0
+    for text in (capsys.readouterr().out, TERMS.read_text(encoding="utf-8")):
+        assert "CC BY 4.0" in text
+        assert "Kimmo Kärkkäinen and Jungseock Joo" in text
+
+
+def test_terms_that_the_user_has_edited_are_kept(capsys):
+    output(capsys, *COMMAND)
+    TERMS.write_text("mine")
+    for _ in range(2):
+        output(capsys, *COMMAND)
+    assert TERMS.read_text() == "mine"
+
+
+def test_copies_equal_those_of_the_class_and_are_not_recorded_as_portraits(capsys):
+    output(capsys, *COMMAND, "--border", "--size", "96")
+    image, _ = Portraits("ci", count=2, variety="studio", border=True, size=96)[1]
+    with Image.open(SECOND) as written:
+        assert (written.size, np.array_equal(written, image)) == ((96, 96), True)
+    assert generation_details()["copy"] == "96x96 with a border"
+    assert "sampling" not in generation_details()
+
+
+def test_the_size_that_a_portrait_has_makes_no_copy(capsys):
+    output(capsys, *COMMAND)
+    before = files()
+    output(capsys, *COMMAND, "--size", "128")
+    assert files() == before
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_second_run_gives_the_same_folder(capsys, is_stopped):
+    output(capsys, *COMMAND, "--border")
+    before = files()
+    if is_stopped:
+        SECOND.write_bytes(SECOND.read_bytes()[:500])
+        for name in before.keys() - {FIRST.name, SECOND.name}:
+            Path("faces", name).unlink()
+    output(capsys, *COMMAND, "--border")
+    assert files() == before
+
+
+def test_a_larger_count_adds_images_and_keeps_a_recompressed_one(capsys):
+    output(capsys, *COMMAND)
+    with Image.open(FIRST) as image:
+        image.copy().save(FIRST, compress_level=0)
+    kept = FIRST.read_bytes()
+    output(capsys, *COMMAND, "--count", "3")
+    sizes = [item["size"] for item in json.loads(files()["manifest.json"])["objects"]]
+    assert (FIRST.read_bytes(), len(sizes), sizes[0]) == (kept, 3, len(kept))
+
+
+@pytest.mark.parametrize(
+    "other", [("--seed", "other"), ("--border",), ("--count", "1"), ("--with", "age=0-2")]
+)
+def test_a_run_that_would_replace_an_image_changes_nothing(capsys, other):
+    output(capsys, *COMMAND, "--with", "age=adult")
+    FIRST.unlink()
+    before = files()
+    code, error = failure(capsys, *COMMAND, *other, *(() if "--with" in other else ("--with", "age=adult")))
+    assert (code, f"would not make, such as {SECOND.name}" in error, files()) == (3, True, before)
