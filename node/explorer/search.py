@@ -14,6 +14,7 @@ from ..api.views.accounts import role_entries
 from ..api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
 from ..index.batch_groups import PREFIX_DIGITS_MIN
 from ..index.catalogue import Catalogue
+from ..index.search_text import search_form
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from ..store.schema import Table
@@ -79,35 +80,37 @@ def find_titles(snapshot: ChainSnapshot, text: str) -> list[SearchResult]:
     digits = _HASH.fullmatch(text.lower())
     if digits is not None and len(digits[2]) >= PREFIX_DIGITS_MIN:
         return []  # a title that quotes a hash must not hide that nothing has this hash
-    names, words = names_of(snapshot.chain, snapshot.state), text.casefold().split()
+    names, words = names_of(snapshot.chain, snapshot.state), search_form(text).split()
     found = find_data_sets(snapshot, names, DataSetQuery(words=text, limit=FOUND_MAX))
     return [
         SearchResult(
             kind="statement", name=entry.id.hex(), label=entry.title, author=entry.parts[0].author.hex()
         )
         for entry in found.entries
-        if entry.title and any(word in entry.title.casefold() for word in words)
+        if entry.title and any(word in search_form(entry.title) for word in words)
     ]
 
 
 def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> list[SearchResult]:
-    """Return the models whose name has every word of the text, in any letter case. Shorter names come first."""
-    words = text.casefold().split()
+    """Return the models whose name has every word of the text. Shorter names come first."""
+    words = search_form(text).split()
+    if not words:
+        return []
     if len(text) >= DIGITS and _HASH.fullmatch(text.lower()):
         return []  # a model named after an image's hash must not hide that the image is not registered
     found = [
         SearchResult(kind="model", name=entry.id.hex(), label=label, author=entry.author.hex())
         for entry, label in catalogue.models(snapshot)
-        if all(word in label.casefold() for word in words)
+        if all(word in search_form(label) for word in words)
         and snapshot.text.model_name(entry.id, label) is not None
     ]
     return sorted(found, key=lambda result: len(result.label))[:FOUND_MAX]
 
 
 def _named(snapshot: ChainSnapshot, wanted: str) -> Iterator[SearchResult]:
-    """Yield the accounts whose name equals the search text, ignoring case."""
+    """Yield the accounts whose name equals the search text, ignoring accents and letter case."""
     for key, name in names_of(snapshot.chain, snapshot.state).items():
-        if name.casefold() == wanted.casefold():
+        if search_form(name) == search_form(wanted):
             yield SearchResult(kind="account", name=key.hex())
 
 

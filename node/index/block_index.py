@@ -30,8 +30,10 @@ from ...consensus.statement import StatementHeader
 from ..store.errors import StoreError
 from .chain_index import ChainReader, Place
 
-FORMAT: Final = 1
-"""Version of the tables. A file of another version is built again."""
+FORMAT: Final = 2
+"""Version of the tables. A file of `UPGRADED_FORMAT` is upgraded, and one of any other version is built again."""
+UPGRADED_FORMAT: Final = 1
+"""The same tables, but the texts for searching still have their accents."""
 BLOCKS_READ_MAX: Final = 1_000
 """If at most this many blocks are missing, a query reads them itself. That takes about a second."""
 NEWEST_READ: Final = 100
@@ -246,6 +248,9 @@ class BlockIndex:
     def _on_complete(self) -> None:
         """Do the work that needs the blocks in order. This is called whenever the last gap has closed."""
 
+    def _upgrade(self) -> None:
+        """Bring the rows of a file of `UPGRADED_FORMAT` up to date."""
+
     def _rows(self, query: str, *values: object) -> list[Any]:
         return self._database().execute(query, values).fetchall()
 
@@ -272,7 +277,11 @@ class BlockIndex:
             self._open = database, weakref.finalize(self, database.close)
             database.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;")
             found = self._value("PRAGMA user_version")
-            if found not in {0, FORMAT}:
+            if found == UPGRADED_FORMAT:
+                with self._transaction():
+                    self._upgrade()
+                    self._rows(f"PRAGMA user_version = {FORMAT}")
+            elif found not in {0, FORMAT}:
                 raise sqlite3.DatabaseError(f"it has format {found}, and this release writes {FORMAT}")
             if not found:
                 schema = "".join(vars(kind).get("SCHEMA", "") for kind in type(self).__mro__)

@@ -25,6 +25,7 @@ from ..bounded_dict import put_bounded
 from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex, id_range
 from .block_index import HasChain, IndexedStatement, IndexIncomplete, place_at
 from .chain_index import ChainReader
+from .search_text import search_form
 from .stage_index import CatalogueEntry, StageIndex, label_of
 from .watermark_index import WatermarkIndex
 
@@ -69,7 +70,7 @@ class DataSetEntry:
     def with_text(self, title: str | None, model: str | None) -> DataSetEntry:
         """Return this data set under another title and model name."""
         return replace(
-            self, title=title, model=model, searched_text=f"{title or ''} {model or ''}".casefold()
+            self, title=title, model=model, searched_text=search_form(f"{title or ''} {model or ''}")
         )
 
 
@@ -146,11 +147,13 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     ) -> FoundDataSets:
         """Return the newest data sets with a number below `before` that match `words`.
 
-        Each word must be in the title, the model's name or the author's name from `names`, in any letter case, or
-        be the start of the id or of the author's key. Nothing that `text` hides is returned, matched or counted.
+        Each word must be in the title, the model's name or the author's name from `names`, or be the start of
+        the id or of the author's key. Texts are compared in their `search_form`. Nothing that `text` hides is
+        returned, matched or counted.
         With `before`, this raises IndexIncomplete, since the data sets are numbered when all are known.
         """
-        wanted = set(words.casefold().split())
+        wanted = set(search_form(words).split())
+        names = {key: search_form(name) for key, name in names.items()} if wanted else {}
         hidden = list(text.hidden_ids()) if wanted else []
         with self._partly(snapshot.chain) as gap:
             if gap and before is not None:
@@ -186,7 +189,7 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
             bounds: list[object] = [*id_range(word)] * 3
             if self._rows(f"SELECT 1 FROM data_sets WHERE {by_id} LIMIT 1", *bounds):  # noqa: S608
                 return by_id, bounds
-        authors = [key for key, name in names.items() if word in name.casefold()]
+        authors = [key for key, name in names.items() if word in name]
         in_model = "instr(model_text, ?) AND hex(model) NOT IN (SELECT value FROM json_each(?))"
         sql = f"(instr(title_text, ?) OR {in_model} OR author IN ({', '.join('?' * len(authors))}))"
         return sql, [_utf8(word), _utf8(word), json.dumps([item.hex().upper() for item in hidden]), *authors]
@@ -239,6 +242,12 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         if batch.part_count == 1:
             self._list(item.position, item.id, (item.id,), item.header, shown)
 
+    def _upgrade(self) -> None:
+        super()._upgrade()
+        for position, *shown in self._rows("SELECT position, title, model_label FROM data_sets"):
+            query = "UPDATE data_sets SET title_text = ?, model_text = ? WHERE position = ?"
+            self._rows(query, *map(_searched, shown), position)
+
     def _on_complete(self) -> None:
         """List the split batches that are complete now, and number the new data sets."""
         super()._on_complete()
@@ -276,8 +285,7 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         shown: tuple[str | None, str | None],
     ) -> None:
         if (header := first.batch) is not None:
-            texts = (_utf8((text or "").casefold()) for text in shown)
-            searched = (parts[0], first.author, header.clustering, header.model, *texts)
+            searched = (parts[0], first.author, header.clustering, header.model, *map(_searched, shown))
             self._insert("data_sets", position, None, batch, *searched, b"".join(parts), *shown)
 
 
@@ -302,6 +310,10 @@ def _split(hashes: bytes) -> tuple[bytes, ...]:
     return tuple(hashes[at : at + HASH_BYTES] for at in range(0, len(hashes), HASH_BYTES))
 
 
+def _searched(text: str | None) -> bytes:
+    return _utf8(search_form(text or ""))
+
+
 def _utf8(text: str) -> bytes:
     """Texts are searched as bytes, because a visitor's word may have characters that SQLite's strings cannot."""
     return text.encode(errors="surrogatepass")
@@ -324,4 +336,4 @@ def _matches(entry: DataSetEntry, word: str, names: Mapping[bytes, str]) -> bool
         key.hex().startswith(word) for key in (entry.id, first.id, first.author)
     ):
         return True
-    return word in entry.searched_text or word in names.get(first.author, "").casefold()
+    return word in entry.searched_text or word in names.get(first.author, "")

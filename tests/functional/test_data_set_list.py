@@ -257,3 +257,19 @@ def test_node_without_the_routes_is_explained(capsys, tmp_path):
         assert "0.6.0" in failure(capsys, "list", "--api", node.url, "--data-dir", str(tmp_path))[1]
         with NodeClient(node.url) as client, pytest.raises(RefusedError, match="all 64 digits"):
             client.ask(lambda api: api.batch_ids("ab" * 6))
+
+
+async def test_search_ignores_accents_letter_case_and_unicode_forms():
+    titles = ("Visages d’été à Montréal", "Cafe\u0301 İstanbul")
+    async with serve() as served:
+        model = await served.node.put(SUBMITTER, make_stage(StageType.TRAINING, name="Générateur"))
+        for title in titles:
+            await publish(served.node, title, model=model)
+        await served.node.seal()
+        for words, at in (("MONTREAL", 0), ("Montre\u0301al d'ete", 0), ("café", 1), ("ｉstanbul", 1)):
+            assert await listed(served, query=f"q={words}") == [titles[at]]
+            assert titles[at] in await served.page(f"/datasets?q={words}")
+            assert titles[at] in await served.page(f"/search?q={words}")
+        assert len(await listed(served, query="q=generateur")) == 2
+        assert "<h1>Model Générateur" in await served.page("/search?q=generateur")
+        await served.page("/search?q=\u0301", status=404)

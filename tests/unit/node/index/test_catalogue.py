@@ -119,3 +119,18 @@ def test_unusable_file_is_replaced(fault, tmp_path, caplog):
             catalogue.members(chain, GROUP)
         assert answers(catalogue, chain, model) == answers(state.catalogue, chain, model)
     assert ("kept in memory" if fault == "no folder" else "built again") in caplog.text
+
+
+def test_file_of_the_earlier_format_is_upgraded_without_reading_the_blocks(tmp_path):
+    (state, model), path = stores()[2], tmp_path / "index"
+    with state.snapshot() as chain:
+        with kept_in(path) as catalogue:
+            answers(catalogue, chain, model)
+        with closing(sqlite3.connect(path)) as database, database:
+            database.execute("UPDATE data_sets SET title = 'Montréal', title_text = ?", ["montréal".encode()])
+            database.execute("PRAGMA user_version = 1")
+        snapshot, text = SimpleNamespace(chain=chain), HiddenTextIndex().at(chain, frozenset())
+        for _ in range(2):
+            with kept_in(path) as catalogue:
+                found = catalogue.data_sets(snapshot, "montreal", {}, before=None, limit=1, text=text)
+                assert [entry.title for entry in found.entries] == ["Montréal"]
