@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import base64
 import json
+from collections.abc import Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any
 
 from aiohttp import web
 
+from ...consensus.audit.combine_registrations import Result
 from ...media.verdict.results import Detection
 from ...media.verdict.signed_result import looks_like_result
 from ..api.base.error_responses import ApiProblem
@@ -20,7 +22,8 @@ from ..api.handlers.detection import Upload, check_upload, signed_result
 from ..api.handlers.server_config_and_context import ApiContext, context_of
 from .audit_result import audit_view, data_url
 from .image_grid import is_held
-from .page_helpers import show_page, uploaded_files
+from .page_helpers import node_url, show_page, uploaded_files
+from .portrait_check import Regenerated, check_portrait
 from .proof_check import check_proof, is_proof
 from .signed_result_check import check_signed_result
 
@@ -32,14 +35,7 @@ async def audit_form(request: web.Request) -> web.Response:
 
 async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStatus.OK) -> web.Response:
     """Check an uploaded image, a proof file or both, and show the result page."""
-    files = await uploaded_files(request)
-    image, proof = files.get("image", b""), files.get("proof", b"")
-    if (is_proof(image) or looks_like_result(image)) and not proof:  # it was put in the image field
-        image, proof = b"", image
-    if not image and not proof:
-        raise ApiProblem(
-            400, "bad-request", "no file was sent; choose one and try again", expected="a file", got="none"
-        )
+    image, proof = _sort_files(await uploaded_files(request))
     context = context_of(request)
     upload, found = await _check(context, image) if image else (None, None)
     result = None
@@ -65,10 +61,40 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         held=held,
         detection=found,
         signed=signed,
+        regenerated=await _regenerate(request, result),
+        node_url=node_url(request),
     )
     if image and found is None:
         page.set_status(unreadable_status)
     return page
+
+
+def _sort_files(files: Mapping[str, bytes]) -> tuple[bytes, bytes]:
+    """Return the image, and the proof file or signed result, whichever field each was put in. One may be empty."""
+    image, proof = files.get("image", b""), files.get("proof", b"")
+    if not image and not proof:
+        raise ApiProblem(
+            400, "bad-request", "no file was sent; choose one and try again", expected="a file", got="none"
+        )
+    if not _is_about_an_image(image):
+        return image, proof
+    if _is_about_an_image(proof):
+        message = "neither file is an image; send one proof file or signed answer, alone or with its image"
+        raise ApiProblem(400, "bad-request", message, expected="one proof file", got="two")
+    return proof, image
+
+
+def _is_about_an_image(data: bytes) -> bool:
+    return is_proof(data) or looks_like_result(data)
+
+
+async def _regenerate(request: web.Request, result: dict[str, Any] | None) -> Regenerated | None:
+    """Regenerate the uploaded image if exactly that image is registered as a portrait, and is not withdrawn."""
+    if result is None or result["verdict"] != Result.VERIFIED.value:
+        return None
+    if not result["claims"] or result["claims"][0]["pruned"]:
+        return None
+    return await check_portrait(request, result["claims"][0], result["upload"].pixel_hash)
 
 
 async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:
@@ -78,7 +104,8 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
     except ApiProblem as problem:
         if problem.status != HTTPStatus.BAD_REQUEST:
             raise
-        return await context.reader.run(partial(Upload.undecoded, data, str(problem))), None
+        why = f"this node expected {problem.expected}"  # what it got instead is in the words of a decoder
+        return await context.reader.run(partial(Upload.undecoded, data, why)), None
     return checked.upload, checked.detection
 
 

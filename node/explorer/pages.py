@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from ...consensus.audit.combine_registrations import Result
 from ..api.base.chain_snapshot import ChainSnapshot, TipCache
 from ..api.base.error_responses import not_found
 from ..api.base.image_not_found_response import judge_missing, search_of
@@ -27,6 +28,7 @@ from ..api.views.image_registrations import image_view
 from ..api.views.node_status import peer_view, stored_status
 from ..api.views.provenance import provenance_view
 from ..api.views.revocation_status import revocation_status_view
+from ..image_store.regenerated_portraits import PortraitRecipes
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
@@ -37,6 +39,7 @@ from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
+from .portrait_check import RECIPES, check_shown_portrait
 from .rendering import static_files
 from .search import FOUND_MAX, find, find_models, find_titles
 from .statement_page import LABELS, PAGE_MAX, statement
@@ -145,6 +148,11 @@ async def image(request: web.Request) -> web.Response:
         return view, first, trail, is_held(objects, file_hash)
 
     view, first, trail, held = await context.reader.view(compute)
+    if first is not None:
+        view["shows_file"] = held and not view["is_regenerated"]
+        view["regenerated"] = None
+        if view["is_provable"] and view["result"] == Result.VERIFIED.value:
+            view["regenerated"] = await check_shown_portrait(request, first, shows_file=view["shows_file"])
     return await show_page(
         request, "image.html", image=view, first=first, trail=trail, held=held, node_url=node_url(request)
     )
@@ -273,6 +281,7 @@ def add_pages(app: web.Application) -> None:
     app[FIRST_PAGE] = HomePageCache()
     app[CATALOGUE] = app[CONTEXT].reader.catalogue
     app[LABELS] = LabelCache()
+    app[RECIPES] = PortraitRecipes()
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only
     others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detect_page.detect_form),)

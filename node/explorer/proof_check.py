@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ...consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
+from ...consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
 from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import TrustAnchors, judge
 from ...consensus.audit.proof_file_format import MAGIC, Evidence
@@ -16,8 +17,9 @@ from ...consensus.image_records import Record
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.revocation_status import reasons_view
 from .audit_result import Upload
+from .batch_proof_check import check_batch_proof
 
-MAGICS: Final = (MAGIC, ABSENCE_MAGIC)
+MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
 """Names of the checks that fail when a proof is valid but belongs to a different image."""
 
@@ -32,6 +34,8 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
 
     If the visitor also uploaded an image, the proof is checked against that image.
     """
+    if data.startswith(BATCH_MAGIC):
+        return check_batch_proof(snapshot, data, upload)
     try:
         evidence = Evidence.decode(data)
         record = Record.decode(evidence.record.record)
@@ -40,6 +44,7 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
         return {
             "verdict": "absence" if is_absence else "no-proof",
             "is_other_picture": False,
+            "is_other_network": False,
             "detail": "" if is_absence else error.diagnostics(),
         }
     anchor = evidence.anchor
@@ -51,6 +56,7 @@ def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> 
     return {
         "verdict": judgement.result.value,
         "is_other_picture": failure is not None and failure.name in WRONG_IMAGE_CHECKS,
+        "is_other_network": failure is not None and evidence.genesis != snapshot.genesis.encode(),
         "detail": "" if failure is None else f"{failure.name}: {failure.detail}",
         "reasons": reasons_view(judgement.reasons),
         "pixel_hash": record.pixel_hash.hex(),

@@ -15,6 +15,7 @@ from aiohttp import web
 from PIL import Image
 
 from ...media.pixels.pixel_hashing import Pixels, decode_as_displayed
+from ...media.pixels.png_encoding import encode_png
 from ...media.pixels.scaling import reduced
 from ..api.base.error_responses import ApiProblem, not_found
 from ..api.base.image_file_storage import ImageFileStore
@@ -111,6 +112,17 @@ class Thumbnails:
     async def draw(self, portraits: RegeneratedPortraits, portrait: Portrait) -> Thumbnail | None:
         """Return the thumbnail of a regenerated portrait, or None if its seed does not give the registered pixels.
 
+        Raises:
+            ApiProblem: 503 `busy`, if too many requests are waiting.
+        """
+        if (pixels := await self.regenerate(portraits, portrait)) is None:
+            return None
+        with self._queued(WAITING_MAX):
+            return await asyncio.get_running_loop().run_in_executor(self._thread, small_copy, pixels)
+
+    async def regenerate(self, portraits: RegeneratedPortraits, portrait: Portrait) -> Pixels | None:
+        """Return a portrait's pixels, or None if its seed does not give the registered ones.
+
         Above the rate limit a request waits, because a browser does not ask for an image twice.
 
         Raises:
@@ -123,8 +135,7 @@ class Thumbnails:
                     while portraits.cached(portrait) is None and not self._draws.take(time.monotonic()):  # noqa: ASYNC110 - it waits for time, not for an event
                         await asyncio.sleep(self._draws.seconds_until_next(time.monotonic()))
                     pixels = await loop.run_in_executor(self._thread, portraits.pixels, portrait)
-        with self._queued(WAITING_MAX):
-            return None if pixels is None else await loop.run_in_executor(self._thread, small_copy, pixels)
+        return pixels
 
     @contextmanager
     def _queued(self, limit: int) -> Iterator[None]:
@@ -191,8 +202,19 @@ async def _find_thumbnail(request: web.Request, digest: bytes) -> Thumbnail | No
     return None if data is None else await thumbnails.get(objects, digest, data)
 
 
+async def regenerated_file(request: web.Request) -> web.Response:
+    """Handle `GET /regenerated/{hash}`: return a portrait by its file hash, as `fetch` writes it if no node has it."""
+    digest, context = path_hash(request, "hash"), context_of(request)
+    portraits = None if context.objects is None else context.objects.portraits
+    portrait = None if portraits is None else await context.reader.run(lambda: portraits.to_show(digest))
+    if portraits and portrait and (pixels := await request.app[THUMBNAILS].regenerate(portraits, portrait)):
+        data = await context.reader.run(lambda: encode_png(pixels.to_array()))
+        return web.Response(body=data, content_type="image/png", headers={"Cache-Control": CACHE})
+    raise not_found("object-not-available", "this node cannot regenerate that image", got=digest.hex())
+
+
 def add_thumbnails(app: web.Application) -> None:
-    """Add the thumbnail route to the application, and stop its thread when the server shuts down."""
+    """Add the routes of thumbnails and regenerated portraits, and stop their thread when the server shuts down."""
     made = Thumbnails(uploads=app[CONTEXT].uploads)
     app[THUMBNAILS] = made
 
@@ -201,3 +223,5 @@ def add_thumbnails(app: web.Application) -> None:
 
     app.on_cleanup.append(close)
     app.router.add_get("/thumbnail/{hash}", thumbnail)
+    if not app[CONTEXT].config.detect_only:
+        app.router.add_get("/regenerated/{hash}", regenerated_file)
