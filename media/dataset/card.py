@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+import shlex
+import time
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
@@ -20,15 +22,37 @@ from ..files.atomic_write import write_file
 from ..marks.generator_model import VERSION_DETAIL, model_label
 from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
-from .built_in_models import VARIETIES, ModelFacts, facts_of
-from .croissant import Description, croissant_text, with_croissant_title
-from .layout import CARD_FILE, CROISSANT_FILE, IMAGES, METADATA_FILE
+from .built_in_models import VARIETIES, ModelFacts, batch_facts
+from .croissant import (
+    NO_LICENSE,
+    Description,
+    Published,
+    croissant_text,
+    with_croissant_title,
+    with_publication,
+)
+from .layout import CARD_FILE, CROISSANT_FILE, IMAGES, METADATA_FILE, PROOF_FILE
+from .link import parse_link
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
 from .table import FILE_NAME, read_text
 from .table_summary import TableSummary, summarize_table
 
 CARD_BYTES_MAX: Final = 2**23
+CARD_VERSION: Final = 2
+"""The version of the wording. Audits of fetched folders need the earlier ones too; see `fetched_texts`."""
+INSTALL_WARNING: Final = "facechain is on no package index. The package `facechain` on PyPI is somebody else's project, so do not install it."
+INSTALL_STEPS: Final = (
+    "Ask the data set's author or the node's operator for facechain's wheel or source folder. "
+    "With Python 3.11 or newer, install that in a virtual environment:"
+)
+INSTALL_COMMAND: Final = "python -m pip install ./WHEEL_OR_FOLDER"
+LOAD_LINES: Final = (
+    "import datasets",
+    "",
+    'faces = datasets.load_dataset("FOLDER", split="train")',
+    "print(faces[0])",
+)
 PORTRAITS_TERMS: Final = (
     "CC BY 4.0: commercial use is allowed, with credit to FairFace (Kärkkäinen and Joo 2021)"
 )
@@ -97,11 +121,14 @@ class DataCard:
     """The title that the author gave the batch, as plain text."""
     author: str | None = None
     """The author's name or key as plain text, which is shown with `batch_title`."""
+    version: int = CARD_VERSION
 
     @property
     def facts(self) -> ModelFacts | None:
         """What is known about the generator, if it is a built-in one that made the images."""
-        return None if self.model is None or self.is_declared else facts_of(self.model.artifact)
+        if self.model is None or self.is_declared:
+            return None
+        return batch_facts(self.model.artifact, self.variety, self.version)
 
 
 def write_card(folder: Path, card: DataCard) -> None:
@@ -110,19 +137,27 @@ def write_card(folder: Path, card: DataCard) -> None:
     `add_registration` fills in the card's last section.
     """
     with (folder / METADATA_FILE).open("rb") as table:
-        texts = describe(card, table)
+        texts = describe(card, summarize_table(table, counted=counted_columns(card.variety)))
     for name, text in texts.items():
         write_file(folder / name, text.encode(errors="replace"))
 
 
-def describe(card: DataCard, rows: Iterable[bytes], link: str | None = None) -> dict[str, str]:
-    """Return the card and the Croissant file for the lines of a table, by their names."""
-    table = summarize_table(rows, counted=(PERSON_ID, *ATTRIBUTES) if card.variety else ())
+def counted_columns(variety: str | None) -> tuple[str, ...]:
+    """Return the columns whose values the card of a batch with this variety counts."""
+    return (PERSON_ID, *ATTRIBUTES) if variety else ()
+
+
+def describe(card: DataCard, table: TableSummary, published: Published | None = None) -> dict[str, str]:
+    """Return the card and the Croissant file for a table, by their names."""
+    link = None if published is None else published.link
     texts = {
-        CROISSANT_FILE: croissant_text(replace(_description(card), link=link), table),
+        CROISSANT_FILE: croissant_text(replace(description_of(card), link=link), table),
         CARD_FILE: _card_text(card, table),
     }
-    return texts | _titled(texts, card.batch_title, card.author)
+    texts |= _titled(texts, card.batch_title, card.author)
+    if published is not None and card.version > 1:
+        texts[CROISSANT_FILE] = with_publication(texts[CROISSANT_FILE], published)
+    return texts
 
 
 def _card_text(card: DataCard, table: TableSummary) -> str:
@@ -138,6 +173,7 @@ def _card_text(card: DataCard, table: TableSummary) -> str:
         *(f"- {', '.join(names)}: {meaning}" for meaning, names in by_meaning.items()),
         *(f"\n{_as_text(note)}" for note in card.notes),
         *_unknown_suffixes(card),
+        *_loading(card),
         (
             "\nAfter you edit the table or move this folder, pass "
             '`download_mode="force_redownload"` to `datasets.load_dataset`, or it uses its cache.\n'
@@ -177,41 +213,75 @@ def _titled(texts: Mapping[str, str], title: str | None, author: str | None) -> 
 def add_registration(
     folder: Path, registration: FolderRegistration, *, is_published: bool, is_generated: bool
 ) -> None:
-    """Name the batch, its network and its author in a folder's card, if it has one. Other text is kept."""
+    """Name the batch, its network and its author in a folder's card and Croissant file. Other text is kept."""
     text = read_text(folder / CARD_FILE, CARD_BYTES_MAX)
     if text is not None:
         text = with_registration(text, registration, is_published=is_published, is_generated=is_generated)
         write_file(folder / CARD_FILE, text.encode())
+    text = read_text(folder / CROISSANT_FILE, CARD_BYTES_MAX)
+    if text is not None:
+        published = Published(
+            batch=registration.batch,
+            network=registration.network_id,
+            author=f"key {registration.author.hex()}",
+            time_ms=time.time_ns() // 10**6,
+            link=registration.link,
+        )
+        write_file(folder / CROISSANT_FILE, with_publication(text, published).encode())
 
 
 def with_registration(
-    text: str, registration: FolderRegistration, *, is_published: bool, is_generated: bool
+    text: str,
+    registration: FolderRegistration,
+    *,
+    is_published: bool,
+    is_generated: bool,
+    is_provable: bool = False,
+    version: int = CARD_VERSION,
 ) -> str:
-    """Return a card whose last section is about this registration."""
-    batch, network = registration.batch.hex(), registration.network_id.hex()
-    options = f"--api URL_OF_A_NODE --trust-network {network}"
+    """Return a card whose last section is about this registration.
+
+    `is_provable` says that any auditor can generate the images again.
+    """
+    batch, network, link = registration.batch.hex(), registration.network_id.hex(), registration.link
+    node = "URL_OF_A_NODE" if link is None or version == 1 else shlex.quote(parse_link(link).node)
+    options = f"--api {node} --trust-network {network}"
+    regenerate = " --regenerate" if is_provable and version > 1 else ""
     paragraphs = [
         (
             f"- **Batch:** `{batch}`\n"
             f"- **Network:** {_as_text(registration.network_name)} (`{network}`)\n"
             f"- **Author:** `{registration.author.hex()}`"
-            + ("" if registration.link is None else f"\n- **Link:** <{registration.link}>")
+            + ("" if link is None else f"\n- **Link:** <{link}>")
         ),
         (
             "Anybody can create a network, so confirm its id with a source other than this folder. "
             "Then check the images and their labels, from inside this folder:"
         ),
-        f"    facechain audit . {options}",
     ]
+    if registration.writer is not None and version > 1:
+        paragraphs += [
+            f"    facechain verify .{regenerate} --trust-network {network}",
+            (
+                f"That needs no node, but only `{PROOF_FILE}`, which must have been saved after the batch became final. "
+                "Otherwise, or to learn of later withdrawals, ask a node:"
+            ),
+        ]
+    paragraphs.append(f"    facechain audit .{regenerate} {options}")
     if is_generated:
         needs = "the generator" if is_published else "the generator, and the seed, which the author keeps"
-        paragraphs.append(
-            f"With `--regenerate`, every image is generated again and compared. This needs {needs}."
-        )
+        ending = "The generator comes with facechain." if regenerate else f"This needs {needs}."
+        paragraphs.append(f"With `--regenerate`, every image is generated again and compared. {ending}")
     if is_published:
         paragraphs += [
             "To get the images from the network:",
             f"    facechain fetch {batch} --out faces {options}",
+        ]
+    if version > 1:
+        paragraphs += [
+            "### Install facechain",
+            f"{INSTALL_WARNING} {INSTALL_STEPS}",
+            f"    {INSTALL_COMMAND}",
         ]
     before, _, rest = text.partition(_BEGIN)
     after = rest.split(_END, 1)[-1] or "\n"
@@ -258,6 +328,13 @@ def _unknown_suffixes(card: DataCard) -> Iterator[str]:
         )
 
 
+def _loading(card: DataCard) -> Iterator[str]:
+    if card.version > 1:
+        yield "\n## Load it\n"
+        yield "`FOLDER` is the path of this folder, or the name of its repository on the Hugging Face Hub.\n"
+        yield from ("```python", *LOAD_LINES, "```")
+
+
 def _make_up(card: DataCard, table: TableSummary) -> Iterator[str]:
     if card.variety is None:
         return
@@ -278,7 +355,9 @@ def _about_model(facts: ModelFacts | None) -> Iterator[str]:
             yield from (f"## {heading}\n", *(f"- {sentence}" for sentence in sentences), "")
 
 
-def _description(card: DataCard) -> Description:
+def description_of(card: DataCard) -> Description:
+    """Return what a Croissant file says about the batch of a card."""
+    terms = card.terms or (NO_LICENSE if card.version > 1 else None)
     model = (
         "a generator that is not recorded"
         if card.model is None
@@ -292,7 +371,7 @@ def _description(card: DataCard) -> Description:
     return Description(
         title=card.title,
         origin=origin + ("" if card.variety is None else f" Their variety is {card.variety}."),
-        license=PORTRAITS_LICENSE if card.terms == PORTRAITS_TERMS else card.terms,
+        license=PORTRAITS_LICENSE if terms == PORTRAITS_TERMS else terms,
         credit="; ".join(_credits(card)) or None,
         facts=card.facts,
         meanings={name: meaning.replace("**", "") for name, meaning in card.columns.items()},

@@ -9,10 +9,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from ..formats.identification import FORMATS
-from .layout import IMAGES, METADATA_FILE
+from .layout import IMAGES, METADATA_FILE, PROOF_FILE, ZIP_FILE
 from .table import FILE_NAME
 
 if TYPE_CHECKING:
@@ -20,6 +21,8 @@ if TYPE_CHECKING:
     from .table_summary import TableSummary
 
 FILE_BYTES_MAX: Final = 2**23
+NO_LICENSE: Final = "Not stated. Ask the author before you use the images."
+"""Croissant requires a licence. This stands in for it if a batch has no terms."""
 
 _VOCABULARY: Final = "http://mlcommons.org/croissant/"
 _TERMS: Final = (
@@ -43,6 +46,31 @@ _CONTEXT: Final = {
 _DATA_TYPES: Final = {"bool": "sc:Boolean", "int64": "sc:Integer", "float64": "sc:Float", "string": "sc:Text"}
 _DEFINITIONS_MAX: Final = 16
 _RECORDS: Final = "default"
+_ARCHIVE: Final = "archive"
+_LAST_DATE_MS: Final = 253_402_300_799_000
+_KEY: Final = re.compile("key [0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Published:
+    """The registration of a batch, from which Croissant's required properties follow."""
+
+    batch: bytes
+    network: bytes
+    author: str
+    """The author's name or key, as plain text."""
+    time_ms: int
+    link: str | None
+
+    def properties(self) -> dict[str, object]:
+        """Return the properties. Without a link, `url` is a URN with the ids of the network and the batch."""
+        moment = datetime.fromtimestamp(min(max(self.time_ms, 0), _LAST_DATE_MS) // 1000, UTC)
+        return {
+            "url": self.link or f"urn:facechain:{self.network.hex()}:{self.batch.hex()}",
+            "identifier": self.batch.hex(),
+            "datePublished": moment.date().isoformat(),
+            "creator": _creator(self.author),
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,10 +89,54 @@ class Description:
 
 def croissant_text(about: Description, table: TableSummary) -> str:
     """Return the file for a folder with this table."""
+    return _encode(_content(about, table))
+
+
+def croissant_for_page(
+    about: Description,
+    table: TableSummary,
+    published: Published,
+    *,
+    title: str | None,
+    files_url: str,
+    has_zip: bool,
+) -> dict[str, object]:
+    """Return the description that a batch's page embeds. It leads to the downloads, which are below `files_url`.
+
+    They have no checksums, because a checkpoint or a withdrawal changes them. Croissant calls that a live data set.
+    """
+    content = _content(about, table) | published.properties() | {"isLiveDataset": True}
+    content["name"] = title or about.title
+    if has_zip:
+        archive = _file_object(_ARCHIVE, f"{files_url}/{ZIP_FILE}", "application/zip")
+        inside = [{**item, "containedIn": {"@id": _ARCHIVE}} for item in _distribution(about, None)]
+        content["distribution"] = [archive, *inside]
+    else:
+        proof = _file_object(PROOF_FILE, f"{files_url}/{PROOF_FILE}", "application/octet-stream")
+        content |= {"distribution": [proof], "recordSet": None}
+    return {name: value for name, value in content.items() if value is not None}
+
+
+def _file_object(name: str, url: str, media_type: str) -> dict[str, object]:
+    return {"@type": "cr:FileObject", "@id": name, "contentUrl": url, "encodingFormat": media_type}
+
+
+def _distribution(about: Description, table_sha256: str | None) -> list[dict[str, object]]:
     media_types = sorted(
         {kind.media_type for kind in FORMATS if not kind.suffixes.isdisjoint(about.suffixes)}
     )
-    content = {
+    table = _file_object(METADATA_FILE, METADATA_FILE, "application/jsonlines")
+    images: dict[str, object] = {
+        "@type": "cr:FileSet",
+        "@id": IMAGES,
+        "includes": [f"{IMAGES}/*{suffix}" for suffix in about.suffixes or (".png",)],
+        "encodingFormat": media_types or ["image/png"],
+    }
+    return [table if table_sha256 is None else table | {"sha256": table_sha256}, images]
+
+
+def _content(about: Description, table: TableSummary) -> dict[str, object]:
+    return {
         "@context": _CONTEXT,
         "@type": "sc:Dataset",
         "conformsTo": f"{_VOCABULARY}1.0",
@@ -75,24 +147,29 @@ def croissant_text(about: Description, table: TableSummary) -> str:
         "citeAs": about.credit,
         "keywords": ["synthetic"],
         **_responsible_ai(about),
-        "distribution": [
-            {
-                "@type": "cr:FileObject",
-                "@id": METADATA_FILE,
-                "contentUrl": METADATA_FILE,
-                "encodingFormat": "application/jsonlines",
-                "sha256": table.sha256,
-            },
-            {
-                "@type": "cr:FileSet",
-                "@id": IMAGES,
-                "includes": [f"{IMAGES}/*{suffix}" for suffix in about.suffixes or (".png",)],
-                "encodingFormat": media_types or ["image/png"],
-            },
-        ],
+        "distribution": _distribution(about, table.sha256),
         "recordSet": [{"@type": "cr:RecordSet", "@id": _RECORDS, "field": list(_fields(about, table))}],
     }
-    return _encode(content)
+
+
+def with_publication(text: str, published: Published) -> str:
+    """Add a registration to a Croissant file. A damaged file stays as it is, and so does what a user has stated.
+
+    What an earlier registration of the folder wrote is replaced. `with_croissant_title` decides about its creator.
+    """
+    content = _json_object(text)
+    if content is None or "rai:dataCollection" not in content:
+        return text
+    new, earlier = published.properties(), str(content.get("identifier"))
+    is_registered = re.fullmatch("[0-9a-f]{64}", earlier) is not None
+    renewed: list[str] = []
+    if is_registered and earlier != new["identifier"]:
+        renewed += ["identifier", "datePublished"]
+    if is_registered and earlier in str(content.get("url")):
+        renewed.append("url")
+    return _encode(
+        content | {name: value for name, value in new.items() if name not in content or name in renewed}
+    )
 
 
 def with_croissant_title(
@@ -102,16 +179,34 @@ def with_croissant_title(
 
     A damaged file is left as it is, and so is one that a user wrote or gave a name or a creator.
     """
+    content = _json_object(text)
+    if content is None or not str(content.get("description")).startswith(f"{summary}. "):
+        return text
+    if not had_title and (content.get("name") != _name(summary) or _has_named_creator(content)):
+        return text
+    has_creator = title or "identifier" in content
+    creator = _creator(author) if has_creator and author else None
+    return _encode(content | {"name": title or _name(summary), "creator": creator})
+
+
+def _json_object(text: str) -> dict[str, Any] | None:
     try:
         content = json.loads(text)
     except (ValueError, RecursionError):
-        return text
-    if not isinstance(content, dict) or not str(content.get("description")).startswith(f"{summary}. "):
-        return text
-    if not had_title and (content.get("name") != _name(summary) or "creator" in content):
-        return text
-    creator = {"@type": "sc:Organization", "name": author} if title and author else None
-    return _encode(content | {"name": title or _name(summary), "creator": creator})
+        return None
+    return content if isinstance(content, dict) else None
+
+
+def _creator(name: str) -> dict[str, str]:
+    return {"@type": "sc:Organization", "name": name}
+
+
+def _has_named_creator(content: Mapping[str, Any]) -> bool:
+    """Return whether a file has another creator than the key that a registration wrote into it."""
+    creator = content.get("creator")
+    return creator is not None and not (
+        isinstance(creator, dict) and _KEY.fullmatch(str(creator.get("name")))
+    )
 
 
 def _name(summary: str) -> str:

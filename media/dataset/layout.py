@@ -38,6 +38,8 @@ PUBLISHED_LABELS_FILE: Final = "published-labels.json"
 REGISTRATION_FILE: Final = "registration.json"
 EXPRESSIONS_FILE: Final = "expressions.jsonl"
 PROOF_FILE: Final = "batch.fcproof"
+ZIP_FILE: Final = "dataset.zip"
+"""The name under which a node serves a fetched folder."""
 
 CLUSTERING_FOLDER: Final = "clustering"
 CLUSTERS_FILE: Final = "clusters.safetensors"

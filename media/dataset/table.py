@@ -21,6 +21,8 @@ CLUSTER: Final = "cluster"
 TABLE_BYTES_MAX: Final = 2**29
 """Size limit of a table. That of a million portraits has 200 MB."""
 
+_ENCODER: Final = json.JSONEncoder(separators=(",", ":"))
+
 
 def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
     """Write one line of JSON for each image into `folder`, atomically."""
@@ -30,8 +32,12 @@ def write_metadata(folder: Path, rows: Iterable[Mapping[str, object]]) -> None:
 
 def encode_rows(rows: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
     """Yield the lines of a table."""
-    encode = json.JSONEncoder(separators=(",", ":")).encode
-    return (f"{encode(row)}\n".encode() for row in rows)
+    return map(encode_row, rows)
+
+
+def encode_row(row: Mapping[str, object]) -> bytes:
+    """Return one line of a table."""
+    return f"{_ENCODER.encode(row)}\n".encode()
 
 
 def read_metadata(folder: Path) -> Iterator[dict[str, object]]:

@@ -30,25 +30,44 @@ class TableSummary:
     """How often each value occurs, in the columns that were asked for."""
 
 
+class TableSummarizer:
+    """Summarises a table line by line, so that the table need not be in memory."""
+
+    def __init__(self, counted: Collection[str]) -> None:
+        """`counted` names the columns whose values are counted."""
+        self._digest, self._size_bytes = hashlib.sha256(), 0
+        self._found: dict[str, set[type]] = {}
+        self._early: dict[str, str | None] | None = None
+        self._counts: dict[str, Counter[object]] = {name: Counter() for name in counted}
+
+    def add(self, line: bytes) -> None:
+        """Take the next line that `encode_rows` gave."""
+        self._digest.update(line)
+        for name, value in json.loads(line).items():
+            self._found.setdefault(name, set()).add(type(value))
+            if name in self._counts and isinstance(value, str | int):
+                self._counts[name][value] += 1
+        self._size_bytes += len(line)
+        if self._early is None and self._size_bytes > TYPED_BYTES:
+            self._early = _types(self._found)
+
+    def summary(self) -> TableSummary:
+        """Return the summary of the lines so far."""
+        types = _types(self._found)
+        return TableSummary(
+            sha256=self._digest.hexdigest(),
+            types=types,
+            has_late_types=self._early not in (None, types),
+            counts=self._counts,
+        )
+
+
 def summarize_table(lines: Iterable[bytes], *, counted: Collection[str]) -> TableSummary:
     """Summarise the lines that `encode_rows` gave, and count the values of the `counted` columns."""
-    digest, size_bytes = hashlib.sha256(), 0
-    found: dict[str, set[type]] = {}
-    early: dict[str, str | None] | None = None
-    counts: dict[str, Counter[object]] = {name: Counter() for name in counted}
+    summarizer = TableSummarizer(counted)
     for line in lines:
-        digest.update(line)
-        for name, value in json.loads(line).items():
-            found.setdefault(name, set()).add(type(value))
-            if name in counts and isinstance(value, str | int):
-                counts[name][value] += 1
-        size_bytes += len(line)
-        if early is None and size_bytes > TYPED_BYTES:
-            early = _types(found)
-    types = _types(found)
-    return TableSummary(
-        sha256=digest.hexdigest(), types=types, has_late_types=early not in (None, types), counts=counts
-    )
+        summarizer.add(line)
+    return summarizer.summary()
 
 
 def _types(found: Mapping[str, set[type]]) -> dict[str, str | None]:

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ....media.dataset.chain_labels import ChainLabels
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.bounded_read import read_file
-from ..auditing.data_set.label_comparison import ChainLabels
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused, NotANode

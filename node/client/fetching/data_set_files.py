@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 from typing import Final
 
 from ....media.dataset.card import CARD_BYTES_MAX, split_card
+from ....media.dataset.fetched_texts import FetchedTexts
 from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import read_text
@@ -21,10 +22,11 @@ from ..base.errors import RefusedError
 _VARYING: Final = re.compile(
     r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+
     | ^\|[ ]`(?:age|sex|skin|yaw|smile|glasses)`[ ]\|[ ](?:[\w+-]+:[ ][\d,]+[ ])+\|$
+    | (?<=--api[ ])\S+ | (?<="datePublished":[ ]")[\d-]+ | urn:facechain:[0-9a-f]{64}:
     | https?://\S*/statement/ | (?<=,[ ]titled[ ]by[ ]).*(?=\.[ ]A[ ]title) | ,$""",
     re.VERBOSE,
 )
-"""Matches what differs between two runs of `fetch`: hashes, counts, the link's node and the author's name."""
+"""Matches what differs between two runs of `fetch`: hashes, counts, the date, the link's node and the author's name."""
 _OCCASIONAL: Final = re.compile(
     r"""-[ ]\*\*Link:\*\*[ ]<> | "(url|name)":[ ]"" | These[ ]labels[ ]are[ ]missing,.* | (-[ ]|")images?/\*?\.?\w+"?""",
     re.VERBOSE,
@@ -59,18 +61,20 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     (folder / IMAGES).mkdir(exist_ok=True)
 
 
-def save_texts(folder: Path, files: Mapping[str, bytes]) -> list[str]:
+def save_texts(folder: Path, texts: FetchedTexts) -> list[str]:
     """Write the files of `fetched_texts`, and return a warning for each in whose place a user wrote something.
 
     A user's own card, and a Croissant file with any line of the user's, stay as they are. A card that was changed above
     its end must be renewed, or `datasets` would load withdrawn images from its cache. It is first saved under another name.
     """
     warnings: list[str] = []
-    for name, data in files.items():
+    for name, data in texts.files.items():
         path = folder / name
         if name not in {CARD_FILE, CROISSANT_FILE}:
             write_file(path, data)
-        elif (renewed := _renewed(path, data.decode(), warnings)) is not None:
+            continue
+        own = b"\n".join(files[name] for files in (texts.files, *texts.by_other_writers))
+        if (renewed := _renewed(path, data.decode(), own.decode(), warnings)) is not None:
             write_file(path, renewed.encode(errors="replace"))
         else:
             warnings.append(
@@ -79,8 +83,11 @@ def save_texts(folder: Path, files: Mapping[str, bytes]) -> list[str]:
     return warnings
 
 
-def _renewed(path: Path, new: str, warnings: list[str]) -> str | None:
-    """Return the new text of the card or the Croissant file, or None if the present file must stay."""
+def _renewed(path: Path, new: str, own: str, warnings: list[str]) -> str | None:
+    """Return the new text of the card or the Croissant file, or None if the present file must stay.
+
+    `own` has the lines of that file in every version.
+    """
     try:
         old = read_text(path, CARD_BYTES_MAX) or ""
     except FileRejected:
@@ -88,11 +95,11 @@ def _renewed(path: Path, new: str, warnings: list[str]) -> str | None:
     if not old.strip():
         return new
     if path.name == CROISSANT_FILE:
-        return None if _has_other_lines(_ADDED_FIELD.sub("", old), new) else new
+        return None if _has_other_lines(_ADDED_FIELD.sub("", old), own) else new
     if (parts := split_card(old)) is None:
         return None
     above, below = parts
-    if _has_other_lines(above, new):
+    if _has_other_lines(above, own):
         copy = next(filter(lambda item: not item.exists(), _copies_of(path)))
         write_file(copy, path.read_bytes(), replace=False)
         warnings.append(f"{path} was renewed, and the card with your changes is now {copy}")

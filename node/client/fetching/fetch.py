@@ -16,6 +16,8 @@ from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import UNVOUCHED_TEXT
 from ....consensus.audit.revocation import Cause
 from ....consensus.withhold_or_erase_requests import Publication
+from ....media.dataset.chain_labels import ChainLabels
+from ....media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
 from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.link import BatchLink
 from ....media.dataset.people import PERSON, PERSON_ID
@@ -28,8 +30,6 @@ from ....media.files.image_finder import join_names
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
 from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
-from ..auditing.data_set.fetched_texts import FetchedTexts, fetched_texts, registration_of
-from ..auditing.data_set.label_comparison import ChainLabels
 from ..auditing.data_set.member_audit import is_proven_gone
 from ..auditing.image.audit import audit_hash
 from ..auditing.trust.node_and_network import NodeAndNetwork
@@ -236,7 +236,7 @@ async def _fill(
         texts = await in_thread(
             lambda: fetched_texts(saved, files.saved, link, published=authors.labels, earlier_rows=rows)
         )
-        kept = await in_thread(save_texts, folder, texts.files)
+        kept = await in_thread(save_texts, folder, texts)
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     found = replace(found, warnings=(*found.warnings, *kept), awaits_checkpoint=not saved.evidence.is_final)
     return _with_outcome(found, authors)

@@ -9,9 +9,9 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from ....media.dataset.fetched_texts import registration_of
 from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
-from ..auditing.data_set.fetched_texts import registration_of
 from ..base.hash_parsing import SHORT_ID_DIGITS
 from ..base.title_folders import folder_of_title, words_of_title
 from .data_set_files import holds_fetched

@@ -14,9 +14,10 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ....media.dataset.fetched_texts import image_file_name
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.bounded_read import read_file
-from ....media.formats.identification import IMAGE_SUFFIXES, JPEG, MAX_FILE_BYTES, format_of
+from ....media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from ....media.pixels.frames import is_large
 from ....media.pixels.pixel_hashing import (
     ImageRejected,
@@ -128,8 +129,7 @@ class ImageFiles:
         return _match(image, data, None, is_same_file=file_hash(data) == image.record.file_hash)
 
     def _save(self, image: BatchMember, data: bytes, origin: Origin, match: Match) -> None:
-        found = format_of(data) or JPEG
-        name = f"{image.stem}.{'jpg' if found is JPEG else found.name.lower()}"
+        name = image_file_name(image.stem, data)
         write_file(f"{self._folder}/{name}", data, durability=Durability.NONE)
         if name in self.earlier.get(image.stem, ()):
             self.replaced.append(name)

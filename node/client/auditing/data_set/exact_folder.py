@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
 from .....consensus.audit.combine_registrations import Result
+from .....media.dataset.fetched_texts import WRITERS, fetched_texts
 from .....media.dataset.layout import (
     CARD_FILE,
     CROISSANT_FILE,
@@ -23,7 +24,6 @@ from .....media.errors import FileRejected
 from .....media.files.image_finder import join_names
 from ...base.errors import ClientError
 from .claimed_batch import named_in
-from .fetched_texts import WRITER, fetched_texts
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -113,13 +113,13 @@ def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | None:
     named = named_in(folder)
     if named is None or named.writer is None:
         return "release 0.7.0 or an earlier one fetched it"
-    if named.writer != WRITER:
+    if named.writer not in WRITERS:
         return "another release fetched it, whose files this one does not know"
     files = {name.removeprefix(f"{IMAGES}/") for name in folder.names.keys() - _FILES}
     names = {member.stem: f"{member.stem}.png" for member in batch.images() if f"{member.stem}.png" in files}
     if others := sorted(files - set(names.values())):
         return f"it has other files in {IMAGES}: {join_names(others)}"
-    expected = fetched_texts(batch, names, named.link).files
+    expected = fetched_texts(batch, names, named.link, writer=named.writer).files
     changed = [name for name, data in expected.items() if not _has_bytes(folder, name, data)]
     return f"`fetch` writes other contents into {join_names(changed)}" if changed else None
 

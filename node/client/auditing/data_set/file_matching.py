@@ -13,6 +13,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from .....consensus.base.hashing import sha256
+from .....media.dataset.chain_labels import ChainLabels
 from .....media.dataset.layout import IMAGES, METADATA_FILE
 from .....media.dataset.reader import stem_of
 from .....media.errors import FileRejected
@@ -21,7 +22,7 @@ from .....media.formats.identification import IMAGE_SUFFIXES
 from ...base.errors import UsageError
 from ..image.bulk_audit import ImageProblem
 from .image_stream import decode_entries
-from .label_comparison import ChainLabels, LabelCheck, LabelComparison
+from .label_comparison import LabelCheck, LabelComparison
 from .member_audit import is_file_of
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""Derives an image's labels from the chain, and compares a data set's tables with them and with the registered digest."""
+"""Compares a data set's tables with the labels that follow from the chain, and with the registered digest."""
 
 from __future__ import annotations
 
@@ -10,23 +10,20 @@ from dataclasses import dataclass, field
 from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.model_terms import generation_details
-from .....consensus.image_records import NO_CLUSTER
-from .....media.dataset.label_digest import DIGEST_DETAIL, LabelHashes, committed_columns
+from .....media.dataset.chain_labels import ChainLabels as ChainLabels  # noqa: PLC0414 - offered here too
+from .....media.dataset.chain_labels import PartLabels as PartLabels  # noqa: PLC0414 - as above
+from .....media.dataset.label_digest import LabelHashes
 from .....media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
 from .....media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE
-from .....media.dataset.people import PERSON_ID, portrait_columns
+from .....media.dataset.people import PERSON_ID
 from .....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
 from .....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
-from .....media.errors import ConfigError, FileRejected
+from .....media.errors import FileRejected
 from .....media.files.image_finder import join_names
-from .....media.portraits.options import PortraitOptions
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import ClientError
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from .....consensus.audit.extract_provenance import Provenance
     from .....consensus.image_records import Record
     from .....media.dataset.label_tables import LabelRow, LabelTable
     from .....media.dataset.reader import Contents
@@ -60,55 +57,6 @@ class LabelCheck:
     """The tables of which some or all rows could not be tied to an image, and columns with other kinds of values."""
     tables: tuple[str, ...] = ()
     """The tables in which labels were compared. `*.json` stands for the JSON files beside the images."""
-
-
-class PartLabels:
-    """What the chain says about the labels of one part of a batch."""
-
-    def __init__(self, provenance: Provenance, seed: bytes | None) -> None:
-        """`seed` is the part's verified public seed."""
-        details = generation_details(provenance)
-        self._portraits: tuple[bytes, PortraitOptions, str] | None = None
-        if seed is not None:
-            with suppress(ConfigError):  # no portraits, or sampling rules that this release does not know
-                self._portraits = (
-                    seed,
-                    PortraitOptions.from_details(details),
-                    details.get("checkpoint_sha256", ""),
-                )
-        self.variety = None if self._portraits is None else self._portraits[1].variety
-        clustering = provenance.stage(provenance.header.clustering)
-        details = {} if clustering is None else dict(clustering.stage.details)
-        self.digest = details.get(DIGEST_DETAIL)
-        self.committed = committed_columns(details)
-        """The columns that only the author has, and that `digest` covers."""
-        self.published = RecordedFile.in_stage(details.items())
-        """The file in which the author has published some of those columns."""
-        self.needs_table = self._portraits is not None or self.digest is not None
-        """Whether the part has more labels than clusters. Other folders may date from before there were tables."""
-
-    def of(self, record: Record) -> dict[str, object]:
-        """Return those labels of an image that follow from the chain."""
-        labels: dict[str, object] = {} if record.cluster == NO_CLUSTER else {CLUSTER: record.cluster}
-        if self._portraits is not None:
-            seed, options, generator = self._portraits
-            labels |= portrait_columns(seed, record.generator_index, options, generator)
-        return labels
-
-
-class ChainLabels:
-    """What the chain says about the labels of a batch; see `PartLabels`."""
-
-    def __init__(self, batch: RegisteredBatch) -> None:
-        self.parts = {part: PartLabels(part.provenance, part.seed) for part in batch.parts}
-        first = self.parts[batch.parts[0]]
-        self.digest, self.committed, self.variety = first.digest, first.committed, first.variety
-        self.published = first.published
-        self.needs_table = any(labels.needs_table for labels in self.parts.values())
-
-    def of(self, image: BatchMember) -> dict[str, object]:
-        """Return those labels of an image that follow from the chain."""
-        return self.parts[image.part].of(image.record)
 
 
 @dataclass(slots=True, kw_only=True)

@@ -20,6 +20,7 @@ from .....consensus.audit.model_terms import registered_terms
 from .....consensus.base.errors import DecodeError
 from .....media.dataset import layout
 from .....media.dataset.card_check import Listing, check_card
+from .....media.dataset.chain_labels import PartLabels
 from .....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
@@ -32,7 +33,7 @@ from .batch_check import undecoded, with_problem
 from .batch_download import BatchPruned, read_registered_batch
 from .file_matching import OTHER_FORMAT, why_foreign
 from .image_stream import DecodedEntry, decode_entries, from_thread, with_audits
-from .label_comparison import Fit, LabelComparison, PartLabels
+from .label_comparison import Fit, LabelComparison
 from .member_audit import member_audit
 from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
 

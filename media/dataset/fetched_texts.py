@@ -1,0 +1,214 @@
+"""Gives the table, the card, the Croissant file and the registration file of a fetched batch.
+
+`fetch` writes these texts into a folder, a node writes them into a zip, and the audit compares a folder with them. They
+depend only on the batch's proof, on which images are there, and on the link.
+
+Folders that name one of `WRITERS` must stay exact in later releases. So a change to any of these texts needs a new
+version, and the earlier text must remain available for the earlier version. The folders in `tests/vectors` check that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.audit.model_terms import has_declared_origin, registered_terms
+from ..formats.identification import JPEG, format_of
+from ..portraits.recipe import names_portraits
+from .card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, counted_columns, describe, with_registration
+from .chain_labels import ChainLabels
+from .croissant import Published
+from .layout import CARD_FILE, IMAGES, METADATA_FILE, REGISTRATION_FILE
+from .link import checked_link
+from .registration_file import FolderRegistration, encode_registration
+from .table import CLUSTER, FILE_NAME, encode_row, image_stem
+from .table_summary import TableSummarizer
+from .title import title_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from ...consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from .published_labels import PublishedLabels
+
+WRITER: Final = "facechain-fetched-folder-2"
+WRITERS: Final = {"facechain-fetched-folder-1": 1, WRITER: 2}
+"""The version of the card that each writer gives."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FetchedTexts:
+    """The files that describe a fetched batch."""
+
+    files: Mapping[str, bytes]
+    labels: tuple[str, ...]
+    """The columns that are from the chain, or that the author has published."""
+    missing_labels: tuple[str, ...]
+    """The registered columns that the table lacks."""
+    by_other_writers: Sequence[Mapping[str, bytes]] = ()
+    """The files, without the table, as the other versions word them. Their lines are not a user's."""
+
+
+def registration_of(batch: RegisteredBatch, link: str | None = None) -> FolderRegistration:
+    """Return what a fetched folder says about a verified batch. An invalid `link` is left out."""
+    provenance = batch.provenance
+    terms = dict.fromkeys(filter(None, (registered_terms(part.provenance) for part in batch.parts)))
+    return FolderRegistration(
+        network_id=provenance.network_id,
+        network_name=provenance.network_name,
+        author=provenance.author,
+        batch=batch.id,
+        parts=tuple(part.id for part in batch.parts),
+        terms="; ".join(terms) or None,
+        writer=WRITER,
+        link=checked_link(link, batch=batch.id, network=provenance.network_id),
+    )
+
+
+def image_file_name(stem: str, data: bytes) -> str:
+    """Return the name in `images/` of a file that starts with `data`."""
+    found = format_of(data) or JPEG
+    return f"{stem}.{'jpg' if found is JPEG else found.name.lower()}"
+
+
+def column_meanings(derived: Iterable[str], authored: Iterable[str]) -> dict[str, str]:
+    """Explain, in Markdown, the columns that follow from the chain and those that the author has published."""
+    meanings = {CLUSTER: "its cluster.", **PORTRAIT_COLUMNS}
+    return {name: meanings[name] for name in derived} | {
+        name: PERSON_ID_COLUMN.get(name, "published by the author.") for name in authored
+    }
+
+
+def fetched_texts(
+    batch: RegisteredBatch,
+    names: Mapping[str, str],
+    link: str | None,
+    *,
+    published: PublishedLabels | None = None,
+    earlier_rows: Sequence[Mapping[str, object]] = (),
+    writer: str = WRITER,
+) -> FetchedTexts:
+    """Return the files for a folder with some or all images of a batch.
+
+    Args:
+        batch: the batch, as the folder's proof file shows it.
+        names: the file in `images/` of each image that is there, by its name without suffix.
+        link: the link from which it was fetched.
+        published: the labels that the author has published.
+        earlier_rows: the folder's present table. The columns and rows that a user added are kept.
+        writer: one of `WRITERS`.
+    """
+    folder, earlier = FolderWriter(batch, link, published), {image_stem(row): row for row in earlier_rows}
+    lines, stems = [], set()
+    for image in batch.images():
+        stems.add(image.stem)
+        if image.stem in names:
+            lines.append(folder.add_image(image, names[image.stem], earlier.get(image.stem)))
+    lines += [folder.add_row(row) for row in earlier_rows if image_stem(row) not in stems]
+    return FetchedTexts(
+        files={METADATA_FILE: b"".join(lines), **folder.descriptions(writer)},
+        labels=folder.labels,
+        missing_labels=folder.missing_labels,
+        by_other_writers=[folder.descriptions(other) for other in WRITERS if other != writer],
+    )
+
+
+class FolderWriter:
+    """Makes the table of a fetched folder line by line, and then the files that describe it. It keeps no line."""
+
+    def __init__(self, batch: RegisteredBatch, link: str | None, published: PublishedLabels | None) -> None:
+        """The arguments are those of `fetched_texts`."""
+        self._batch, self._published = batch, published
+        self._registration = registration_of(batch, link)
+        self._chain = ChainLabels(batch)
+        self._table = TableSummarizer(counted_columns(self._chain.variety))
+        self._images = 0
+        self._suffixes: set[str] = set()
+        self._derived: dict[str, object] = {}
+        self._authored: dict[str, object] = {}
+        self._added: dict[str, object] = {}
+
+    def add_image(self, image: BatchMember, name: str, earlier: Mapping[str, object] | None = None) -> bytes:
+        """Return the line of the next image, whose file in `images/` is `name`. `earlier` is its present row."""
+        self._images += 1
+        self._suffixes.add(name[name.rindex(".") :])
+        labels = self._chain.of(image)
+        self._derived.update(labels)
+        row = {FILE_NAME: f"{IMAGES}/{name}", **labels}
+        if self._published is not None and self._chain.parts[image.part].published == self._chain.published:
+            row |= _take_new(self._published.labels_of(image.stem), row, self._authored)
+        return self.add_row(row | _take_new(earlier or {}, row, self._added))
+
+    def add_row(self, row: Mapping[str, object]) -> bytes:
+        """Return the line of any row, such as one that a user added."""
+        line = encode_row(row)
+        self._table.add(line)
+        return line
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        """The columns that are from the chain, or that the author has published."""
+        return tuple(self._derived | self._authored)
+
+    @property
+    def missing_labels(self) -> tuple[str, ...]:
+        """The registered columns that the table lacks."""
+        return tuple(name for name in self._chain.committed if name not in self._added | self._authored)
+
+    def descriptions(self, writer: str = WRITER) -> dict[str, bytes]:
+        """Return the card, the Croissant file and the registration file for the lines so far, by their names."""
+        registration, card = replace(self._registration, writer=writer), self._card(WRITERS[writer])
+        parts = [part.provenance for part in self._batch.parts]
+        published = Published(
+            batch=registration.batch,
+            network=registration.network_id,
+            author=_author_of(self._batch),
+            time_ms=max(part.block_time_ms for part in parts),
+            link=registration.link,
+        )
+        texts = describe(card, self._table.summary(), published)
+        is_generated = parts[0].header.micro_batch > 0
+        texts[CARD_FILE] = with_registration(
+            texts[CARD_FILE],
+            registration,
+            is_published=True,
+            is_generated=is_generated,
+            is_provable=is_generated and card.variety is not None and all(map(names_portraits, parts)),
+            version=card.version,
+        )
+        files = {name: text.encode(errors="replace") for name, text in texts.items()}
+        return files | {REGISTRATION_FILE: encode_registration(registration)}
+
+    def _card(self, version: int) -> DataCard:
+        batch, provenance, missing = self._batch, self._batch.provenance, self.missing_labels
+        kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
+        return DataCard(
+            title=f"{self._images:,} images, registered as {kinds}",
+            batch_title=title_of(provenance),
+            author=_author_of(batch),
+            images_hash=batch.id,
+            model=None if provenance.model is None else provenance.model.stage,
+            terms=self._registration.terms,
+            is_declared=has_declared_origin(provenance),
+            variety=self._chain.variety,
+            columns=column_meanings(self._derived, self._authored),
+            suffixes=tuple(sorted(self._suffixes)),
+            notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)
+            if missing
+            else (),
+            version=version,
+        )
+
+
+def _author_of(batch: RegisteredBatch) -> str:
+    return batch.provenance.author_name or batch.provenance.author.hex()
+
+
+def _take_new(
+    values: Mapping[str, object], row: Mapping[str, object], columns: dict[str, object]
+) -> dict[str, object]:
+    """Return those `values` that a row lacks, and note their `columns`."""
+    new = {name: value for name, value in values.items() if name not in row}
+    columns.update(new)
+    return new

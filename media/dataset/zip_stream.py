@@ -1,0 +1,95 @@
+"""Writes a zip archive piece by piece, for a reader who gets it while it is made.
+
+Python's `zipfile` keeps an object for each entry, and on a stream it puts an entry's size after its data, which some
+programs cannot read. Here an entry costs about 70 bytes of memory until the end. The directory comes last, so no
+program takes an archive that was cut short for a whole one.
+
+Source: PKWARE's APPNOTE.TXT 6.3, sections 4.3 and 4.5.3.
+"""
+
+from __future__ import annotations
+
+import struct
+import time
+import zlib
+from collections.abc import Iterator
+from typing import Final
+
+SIZE_LIMIT: Final = 0xFFFF_FFFF
+COUNT_LIMIT: Final = 0xFFFF
+"""From these values on, an offset or a number of entries needs the extension ZIP64."""
+
+_STORED: Final = 0
+_DEFLATED: Final = 8
+_VERSION: Final = 20
+_VERSION_64: Final = 45
+_MADE_ON_UNIX: Final = 3 << 8
+_FILE_MODE: Final = 0o100644 << 16
+_FIRST_SECOND, _LAST_SECOND = 315_532_800, 4_354_819_199
+"""The years 1980 to 2107, which the format can state."""
+_ENTRY: Final = struct.Struct("<HHHHIIIH")
+
+
+class DeflatedFile:
+    """A file that grows in memory in compressed form, until it is added to an archive."""
+
+    def __init__(self) -> None:
+        self._compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS)
+        self._packed = bytearray()
+        self.crc = self.size_bytes = 0
+
+    def write(self, data: bytes) -> None:
+        self._packed += self._compressor.compress(data)
+        self.crc, self.size_bytes = zlib.crc32(data, self.crc), self.size_bytes + len(data)
+
+    def finish(self) -> bytes:
+        """Return the compressed file. Call this once."""
+        return bytes(self._packed) + self._compressor.flush()
+
+
+class ZipStream:
+    """Returns the bytes of an archive in order. Names are in ASCII, and each file has less than 4 GiB."""
+
+    def __init__(self, time_ms: int) -> None:
+        """All files get the time `time_ms`, in UTC."""
+        moment = time.gmtime(min(max(time_ms // 1000, _FIRST_SECOND), _LAST_SECOND))
+        self._time = moment.tm_hour << 11 | moment.tm_min << 5 | moment.tm_sec // 2
+        self._date = (moment.tm_year - 1980) << 9 | moment.tm_mon << 5 | moment.tm_mday
+        self._directory = bytearray()
+        self._count = self._offset = 0
+
+    def add(self, name: str, data: bytes) -> bytes:
+        """Return the entry of a file that is stored as it is."""
+        return self._entry(name, _STORED, data, zlib.crc32(data), len(data))
+
+    def add_deflated(self, name: str, file: DeflatedFile) -> bytes:
+        """Return the entry of a compressed file."""
+        return self._entry(name, _DEFLATED, file.finish(), file.crc, file.size_bytes)
+
+    def _entry(self, name: str, method: int, packed: bytes, crc: int, size_bytes: int) -> bytes:
+        path, is_far = name.encode("ascii"), self._offset >= SIZE_LIMIT
+        fields = _ENTRY.pack(0, method, self._time, self._date, crc, len(packed), size_bytes, len(path))
+        version = _VERSION_64 if is_far else _VERSION
+        extra = struct.pack("<HHQ", 1, 8, self._offset) if is_far else b""
+        self._directory += b"PK\1\2" + struct.pack("<HH", _MADE_ON_UNIX | version, version) + fields
+        self._directory += struct.pack("<HHHHII", len(extra), 0, 0, 0, _FILE_MODE, _short(self._offset))
+        self._directory += path + extra
+        entry = b"".join((b"PK\3\4", struct.pack("<H", version), fields, b"\0\0", path, packed))
+        self._count, self._offset = self._count + 1, self._offset + len(entry)
+        return entry
+
+    def finish(self) -> Iterator[bytes]:
+        """Yield the directory, which ends the archive."""
+        count, size, start = self._count, len(self._directory), self._offset
+        yield bytes(self._directory)
+        if count >= COUNT_LIMIT or max(size, start) >= SIZE_LIMIT:
+            versions = (_MADE_ON_UNIX | _VERSION_64, _VERSION_64)
+            yield b"PK\6\6" + struct.pack("<QHHIIQQQQ", 44, *versions, 0, 0, count, count, size, start)
+            yield b"PK\6\7" + struct.pack("<IQI", 0, start + size, 1)
+        listed = min(count, COUNT_LIMIT)
+        yield b"PK\5\6" + struct.pack("<HHHHIIH", 0, 0, listed, listed, _short(size), _short(start), 0)
+
+
+def _short(value: int) -> int:
+    """Return a value for a field of 32 bits, or the mark that ZIP64 has it."""
+    return value if value < SIZE_LIMIT else 0xFFFF_FFFF
