@@ -88,6 +88,14 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "put_object": "The file must have that SHA-256, be an image that can be registered, and belong to a public batch "
     "that is on the chain or in this node's mempool. For a private batch, a node accepts only encrypted files. The "
     "settings `max_image_mib` and `uploaded_images_mib` limit one file and all uploads together.",
+    "get_batch_zip": "`id` is that of any part or of the group. The zip has no withdrawn, erased or hidden image. It is "
+    "written while it is sent, so it has no length and cannot be resumed. If that fails, the node drops the connection "
+    "before the zip's directory. The node regenerates the portraits that it lacks, and answers 403 `too-many-portraits` "
+    "if they are more than `download_portraits_max`. If it lacks other files, the answer is 404 `object-not-available`. "
+    "Beyond `downloads_at_once`, it is 503 `busy`. A refused request that accepts `text/html` is redirected to the "
+    "batch's page.",
+    "get_batch_table": "Counts against `downloads_at_once`, and regenerates nothing.",
+    "get_batch_proof": "`id` is that of any part or of the group. Once the batch is final, the proof leads to a checkpoint.",
     "get_batch_labels": "`id` is that of any part. The file is sent as a download, and is not requested from peers. "
     "Compare it with `published_labels_sha256` in the batch's clustering stage.",
     "put_batch_labels": "`id` is that of the batch's first part. The file must have the recorded SHA-256 and size, and "

@@ -30,6 +30,7 @@ from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
 from .handlers import write_handlers as write
+from .handlers.batch_downloads import get_batch_proof, get_batch_table, get_batch_zip
 from .handlers.bulk_downloads import post_download_objects
 from .handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from .handlers.detection import post_detect
@@ -190,6 +191,27 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/batches/{id}/withdrawals",
         registry.get_batch_withdrawals,
         "The indices of a batch's withdrawn and erased images",
+        errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/dataset.zip",
+        get_batch_zip,
+        "A published batch as a zip, with the files that `facechain fetch` writes",
+        answers=("application/zip",),
+        errors=(403, 404, 410),
+    ),
+    _get(
+        "/v1/batches/{id}/metadata.jsonl",
+        get_batch_table,
+        "The table of labels in a published batch's zip",
+        answers=("application/jsonl",),
+        errors=(403, 404, 410),
+    ),
+    _get(
+        "/v1/batches/{id}/batch.fcproof",
+        get_batch_proof,
+        "The proof file of a whole batch",
+        answers=(OCTETS,),
         errors=(404,),
     ),
     _get(

@@ -78,6 +78,10 @@ IMAGE_MIB_MAX: Final = 64
 """The highest allowed value of the setting `max_image_mib`. Clients refuse to download larger images."""
 UPLOADED_IMAGES_MIB: Final = 2**20
 """The default quota for uploaded images, 1 TiB. Most disks fill up before it is reached."""
+DOWNLOADS_AT_ONCE: Final = 4
+DOWNLOADS_AT_ONCE_MAX: Final = 64
+"""A download counts as a visitor's request for as long as it runs, so this leaves most of those to the pages."""
+DOWNLOAD_PORTRAITS_MAX: Final = 10_000
 
 
 class SettingsError(CodedError):
@@ -125,6 +129,21 @@ class NodeConfig:
         "",
         PUBLIC_URL,
         "the address of the explorer for others, as behind a proxy, which links to batches have; default: `detector_url`",
+    )
+    operator_url: str = _setting(
+        "",
+        URL,
+        "a page that tells visitors where to get facechain and whom to ask; a batch's page shows it as the operator's word",
+    )
+    downloads_at_once: int = _setting(
+        DOWNLOADS_AT_ONCE,
+        whole(0, DOWNLOADS_AT_ONCE_MAX),
+        "how many zips or tables of batches the node sends at a time; 0 offers none",
+    )
+    download_portraits_max: int = _setting(
+        DOWNLOAD_PORTRAITS_MAX,
+        whole(0, 2**32),
+        "how many portraits the node regenerates for one zip, if it lacks their files; all downloads share one core",
     )
     api_token_file: Path | None = _setting(
         None,

@@ -159,7 +159,7 @@ async def showing(served: Served, batch: Published, *others: Statement, text: st
     return found
 
 
-SIGNED = {"/v1/statements/{id}", "/v1/evidence/{hash}"}
+SIGNED = {"/v1/statements/{id}", "/v1/evidence/{hash}", "/v1/batches/{id}/batch.fcproof"}
 """The routes that serve what was signed."""
 
 

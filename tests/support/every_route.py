@@ -18,6 +18,7 @@ NOT_FOUND = frozenset(
     {
         *("/v1/batches/{id}/labels", "/v1/objects/{hash}", "/thumbnail/{hash}", "/v1/manifests/{manifestId}"),
         *("/v1/marked-images/{hash}", "/v1/matches/byBinding"),
+        *("/v1/batches/{id}/dataset.zip", "/v1/batches/{id}/metadata.jsonl"),
     }
 )
 """The routes that may have nothing to return, because the rounds have no files."""

@@ -50,6 +50,7 @@ _READER_THREADS: Final = {
     Lane.AUTHORS: READER_THREADS,
     Lane.STATUS: 1,
     Lane.UPKEEP: 1,
+    Lane.DOWNLOADS: 1,
 }
 
 

@@ -22,6 +22,8 @@ class Lane(StrEnum):
     """The health check and the status, which take almost no work."""
     UPKEEP = "upkeep"
     """The indexing of blocks in the background, and the metrics."""
+    DOWNLOADS = "downloads"
+    """The work for a batch's zip, table or proof file. Their handlers enter this lane, and have their own limits."""
 
 
 LANE: Final[ContextVar[Lane]] = ContextVar("lane", default=Lane.VISITORS)

@@ -25,6 +25,7 @@ from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
 from ...proofs.proof_file_builder import ProofFiles
 from ...proofs.role_and_header_proofs import HeaderProver
+from ...settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
 from ..auth.admin_access import AdminAccess
 from ..auth.named_tokens import Tokens
 from ..base.c2pa_manifest_index import ManifestIndex
@@ -78,6 +79,10 @@ class ApiConfig:
     """TCP port to listen on, or 0 to choose a free one."""
     public_url: str | None = None
     """The address at which others reach the server. If None, links have the address at which it was asked."""
+    operator_url: str | None = None
+    """The address that a batch's page shows as the operator's word."""
+    downloads_at_once: int = DOWNLOADS_AT_ONCE
+    download_portraits_max: int = DOWNLOAD_PORTRAITS_MAX
     token: str
     read_token: bool = False
     """Whether clients need an API token even for read-only requests. The health check `/healthz` never needs one."""
@@ -138,6 +143,8 @@ class Load:
     """The connections that have a request in progress."""
     by_lane: Counter[Lane] = field(default_factory=Counter)
     """How many of `requests` each lane has."""
+    downloads: Counter[str] = field(default_factory=Counter)
+    """How many downloads of whole batches are running, by the name of the file."""
 
     @contextmanager
     def taking(self, statements: int) -> Iterator[None]:

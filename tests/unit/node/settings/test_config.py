@@ -91,6 +91,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
         public_url = "https://faces.example/"
+        operator_url = "https://lab.example/facechain"
+        downloads_at_once = 1
+        download_portraits_max = 50
         detector_certificate = "/chain.pem"
         detector_certificate_key = "/key.pem"
         allow = ["10.0.0.0/8"]
@@ -143,6 +146,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp="https://tsa.example/stamp",
         detector_url="https://node.example",
         public_url="https://faces.example",
+        operator_url="https://lab.example/facechain",
+        downloads_at_once=1,
+        download_portraits_max=50,
         detector_certificate=Path("/chain.pem"),
         detector_certificate_key=Path("/key.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),

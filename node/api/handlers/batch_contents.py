@@ -1,0 +1,233 @@
+"""Decides what a batch's zip holds, and makes it with the writer that `fetch` uses.
+
+Whether all images can be had is decided before the first byte. If an image turns out to be missing later, or is
+withdrawn or hidden meanwhile, the download fails. Nothing is written to disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import groupby, islice
+from threading import Lock
+from typing import Final
+
+from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch, verify_batch
+from ....consensus.audit.judgement import TrustAnchors
+from ....consensus.enums_and_permissions import StageType
+from ....consensus.statement import BatchHeader
+from ....consensus.withhold_or_erase_requests import FileState, Publication
+from ....media.dataset.chain_labels import ChainLabels
+from ....media.dataset.fetched_texts import FolderWriter, image_file_name
+from ....media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
+from ....media.dataset.published_labels import PublishedLabels, RecordedFile
+from ....media.dataset.zip_stream import DeflatedFile, ZipStream
+from ....media.errors import FileRejected
+from ....media.pixels.pixel_hashing import pixel_hash
+from ....media.pixels.png_encoding import encode_png
+from ....media.portraits.recipe import CannotRegenerate, portrait_recipe
+from ...image_store.label_status import why_not_kept
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import ApiProblem
+from ..base.image_file_storage import ImageFileStore
+from ..views.batch_proof import batch_evidence, linked_parts
+from .server_config_and_context import ApiContext
+
+PORTRAITS_PER_STEP: Final = 4
+HEAD_BYTES: Final = 1_024
+"""This much of a file tells its format."""
+
+_CARD_STAGES: Final = frozenset({StageType.TRAINING, StageType.GENERATION, StageType.CLUSTERING})
+_REGENERATING: Final = Lock()
+"""Lets all downloads together keep one core busy, and no more."""
+
+
+class Refusal(StrEnum):
+    """The codes with which a node refuses a zip, and for which the batch's page has an explanation."""
+
+    OFF = "downloads-off"
+    BUSY = "busy"
+    HIDDEN = "hidden"
+    LACKS_FILES = "object-not-available"
+    TOO_MANY = "too-many-portraits"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchContents:
+    """What a download holds, as of one snapshot of the chain."""
+
+    batch: RegisteredBatch
+    objects: ImageFileStore
+    left_out: frozenset[bytes]
+    """The hashes of the files that this node does not hand out."""
+    lacking: frozenset[bytes]
+    """The hashes of the files that it must regenerate."""
+    labels_file: bytes | None
+
+    def table(self) -> Iterator[bytes]:
+        """Yield the lines of the table. This blocks."""
+        writer = FolderWriter(self.batch, None, self._labels())
+        for image in self._images():
+            if image.record.file_hash in self.lacking:
+                yield writer.add_image(image, f"{image.stem}.png")
+            else:
+                yield writer.add_image(image, image_file_name(image.stem, self._stored(image, HEAD_BYTES)))
+
+    def archive(self, link: str) -> Iterator[bytes]:
+        """Yield the zip. This blocks, and raises `ApiProblem` if an image cannot be had."""
+        labels = self._labels()
+        writer, table = FolderWriter(self.batch, link, labels), DeflatedFile()
+        archive = ZipStream(self.batch.provenance.block_time_ms)
+        for image, data in self._files():
+            name = image_file_name(image.stem, data)
+            table.write(writer.add_image(image, name))
+            yield archive.add(f"{IMAGES}/{name}", data)
+        yield archive.add_deflated(METADATA_FILE, table)
+        if labels is not None and self.labels_file is not None:
+            yield archive.add(PUBLISHED_LABELS_FILE, self.labels_file)
+        yield archive.add(PROOF_FILE, self.batch.evidence.encode())
+        for name, data in writer.descriptions().items():
+            yield archive.add(name, data)
+        yield from archive.finish()
+
+    def _labels(self) -> PublishedLabels | None:
+        recorded = ChainLabels(self.batch).published
+        with suppress(FileRejected):  # as in `fetch`, a file that is unsafe to load is left out
+            if recorded is not None and self.labels_file is not None:
+                return PublishedLabels.parse(self.labels_file, recorded)
+        return None
+
+    def _images(self) -> Iterator[BatchMember]:
+        return (image for image in _remaining(self.batch) if image.record.file_hash not in self.left_out)
+
+    def _files(self) -> Iterator[tuple[BatchMember, bytes]]:
+        runs = groupby(self._images(), key=lambda image: (image.part, image.record.file_hash in self.lacking))
+        for (part, is_lacking), images in runs:
+            if is_lacking:
+                yield from self._regenerated(part, images)
+            else:
+                yield from ((image, self._stored(image)) for image in images)
+
+    def _stored(self, image: BatchMember, size: int = -1) -> bytes:
+        if (data := self.objects.get(image.record.file_hash, size=size)) is None:
+            raise _unavailable(f"image {image.stem} is no longer available at this node; try again")
+        return data
+
+    def _regenerated(
+        self, part: BatchPart, images: Iterator[BatchMember]
+    ) -> Iterator[tuple[BatchMember, bytes]]:
+        from ....media.regeneration import render_portrait_group  # noqa: PLC0415 - loads NumPy
+
+        recipe = portrait_recipe(part.provenance, part.seed)
+        while step := list(islice(images, PORTRAITS_PER_STEP)):
+            if not all(
+                self.objects.portraits and self.objects.portraits.to_show(i.record.file_hash) for i in step
+            ):
+                raise _unavailable("this node lacks files of the batch, and cannot regenerate them")
+            with _REGENERATING:
+                portraits = render_portrait_group(recipe, [image.record.generator_index for image in step])
+                files = [encode_png(pixels.to_array()) for pixels in portraits]
+            for image, pixels, data in zip(step, portraits, files, strict=True):
+                if pixel_hash(pixels) != image.record.pixel_hash:
+                    raise _unavailable(
+                        f"this node lacks image {image.stem}, and the batch's seed does not give it"
+                    )
+                yield image, data
+
+
+async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
+    """Find out what the download of a batch holds.
+
+    Raises:
+        ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
+    """
+    batch, withheld, has_labels = await context.reader.view(
+        lambda snapshot: _read(snapshot, context, batch_id)
+    )
+    return await context.reader.transfer(lambda: _find_files(context, batch, withheld, has_labels=has_labels))
+
+
+def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
+    """Return whether this node hides a batch, or text that its card has. A zip cannot leave that text out."""
+    sources = snapshot.revocations().sources_of(header)
+    stages = (fact.id for fact in sources if fact.stage.stage_type in _CARD_STAGES)
+    return all(map(snapshot.text.hides, parts)) or any(map(snapshot.text.hides, stages))
+
+
+def hidden_by_operator(context: ApiContext, digests: Iterable[bytes]) -> set[bytes]:
+    """Return those of the file hashes that the operator has hidden. This blocks."""
+    folders = context.config.images
+    return set() if folders is None else folders.hidden.by_operator(list(digests))
+
+
+def serves_labels(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
+    """Return whether this node hands out a batch's published labels, if it has them."""
+    is_kept = why_not_kept(snapshot.chain, snapshot.files, parts, header.clustering) is None
+    return is_kept and header.part_index == 0 and parts[0] not in snapshot.hidden_ids
+
+
+def _read(
+    snapshot: ChainSnapshot, context: ApiContext, batch_id: bytes
+) -> tuple[RegisteredBatch, set[bytes], bool]:
+    """Return a batch, the files that the chain withholds, and whether its published labels may be served."""
+    chain, parts = snapshot.chain, linked_parts(snapshot, batch_id)
+    for place in filter(None, map(chain.place_of, parts)):
+        if (publication := snapshot.files.publication_at(chain, place)) is not Publication.PUBLISHED:
+            raise ApiProblem(
+                404, "not-published", f"the batch is {publication}, so nodes do not hand out its images"
+            )
+    evidence = batch_evidence(snapshot, context.proofs, batch_id)
+    batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
+    digests = [image.record.file_hash for image in _remaining(batch)]
+    if not digests:
+        code = "erased" if any(part.erased for part in batch.parts) else "withdrawn"
+        raise ApiProblem(410, code, "all images of the batch were withdrawn or erased")
+    header = batch.provenance.header
+    if hides_card(snapshot, parts, header):
+        raise ApiProblem(
+            404, Refusal.HIDDEN, "this node does not show the batch or its text; ask another node"
+        )
+    withheld = {item for item in digests if snapshot.files.state(chain, item) is not FileState.PUBLISHED}
+    return batch, withheld, serves_labels(snapshot, parts, header)
+
+
+def _find_files(
+    context: ApiContext, batch: RegisteredBatch, withheld: set[bytes], *, has_labels: bool
+) -> BatchContents:
+    objects = context.objects
+    if objects is None:
+        raise _unavailable("this node stores no images")
+    left_out = withheld | hidden_by_operator(context, (image.record.file_hash for image in _remaining(batch)))
+    lacking: dict[bytes, BatchPart] = {}
+    count = 0
+    for image in _remaining(batch):
+        if (digest := image.record.file_hash) not in left_out:
+            count += 1
+            if not objects.holds(digest):
+                lacking[digest] = image.part
+    if not count:
+        raise ApiProblem(404, Refusal.HIDDEN, "this node serves no image of the batch; ask another node")
+    try:
+        for part in set(lacking.values()):
+            portrait_recipe(part.provenance, part.seed)
+    except CannotRegenerate as error:
+        text = f"this node lacks {len(lacking):,} of the batch's files; `facechain fetch` also asks its peers"
+        raise _unavailable(text) from error
+    recorded: RecordedFile | None = ChainLabels(batch).published if has_labels else None
+    return BatchContents(
+        batch=batch,
+        objects=objects,
+        left_out=frozenset(left_out),
+        lacking=frozenset(lacking),
+        labels_file=None if recorded is None else objects.get_labels(batch.parts[0].id, recorded.digest),
+    )
+
+
+def _remaining(batch: RegisteredBatch) -> Iterator[BatchMember]:
+    return (image for image in batch.images() if not (image.is_withdrawn or image.is_erased))
+
+
+def _unavailable(text: str) -> ApiProblem:
+    return ApiProblem(404, Refusal.LACKS_FILES, text)

@@ -1,0 +1,166 @@
+"""Handles the routes that send a whole batch: as a zip, as its table, or as its proof file.
+
+Each is made while it is sent, and only as fast as the client reads. Only a few run at a time, in their own lane.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from aiohttp import web
+
+from ....media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
+from ...image_store.s3_bucket import StorageUnavailable
+from ..base.error_responses import ApiProblem, try_again
+from ..base.lanes import Lane, in_lane
+from ..base.parameters import path_hash
+from ..views.batch_proof import batch_evidence
+from .batch_contents import Refusal, batch_contents
+from .cors import set_sharing_headers
+from .data_set_handlers import link_to
+from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
+
+PROOFS_AT_ONCE: Final = 16
+"""Proof files have their own limit, because a page offers them when no further zip can be sent."""
+STEP_BYTES: Final = 2**20
+STEP_SECONDS: Final = 0.5
+"""A thread works on a download for this long, or for this many bytes. A node that stops waits for it."""
+WRITE_BYTES: Final = 2**18
+WRITE_SECONDS: Final = 60.0
+"""A client that takes longer for `WRITE_BYTES` is dropped, so that it cannot keep others from downloading."""
+NAME_DIGITS: Final = 12
+REFUSAL_PARAMETER: Final = "download"
+"""The query parameter that tells a batch's page why a download was refused."""
+
+_log = logging.getLogger(__name__)
+
+
+async def get_batch_zip(request: web.Request) -> web.StreamResponse:
+    """Handle `GET /v1/batches/{id}/dataset.zip`: send the folder that `fetch` would write."""
+    context, batch = context_of(request), path_hash(request, "id")
+    try:
+        with _running(context, ZIP_FILE):
+            contents, limit = await batch_contents(context, batch), context.config.download_portraits_max
+            if (count := len(contents.lacking)) > limit:
+                text = (
+                    f"this node would have to regenerate {count:,} portraits, and its limit is {limit:,}; "
+                    "`facechain fetch` generates them on your machine"
+                )
+                raise ApiProblem(403, Refusal.TOO_MANY, text, expected=limit, got=count)
+            pieces = contents.archive(str(link_to(request, contents.batch.id)))
+            return await _send(request, pieces, zip_name(contents.batch.id), "application/zip")
+    except ApiProblem as problem:
+        return _to_page(request, batch, problem)
+
+
+async def get_batch_table(request: web.Request) -> web.StreamResponse:
+    """Handle `GET /v1/batches/{id}/metadata.jsonl`: send the table of the batch's zip."""
+    context, batch = context_of(request), path_hash(request, "id")
+    try:
+        with _running(context, METADATA_FILE):
+            contents = await batch_contents(context, batch)
+            return await _send(request, contents.table(), METADATA_FILE, "application/jsonl")
+    except ApiProblem as problem:
+        return _to_page(request, batch, problem)
+
+
+async def get_batch_proof(request: web.Request) -> web.StreamResponse:
+    """Handle `GET /v1/batches/{id}/batch.fcproof`: send the proof file of the whole batch."""
+    context, batch = context_of(request), path_hash(request, "id")
+    with _running(context, PROOF_FILE):
+        data = await context.reader.view(
+            lambda snapshot: batch_evidence(snapshot, context.proofs, batch).encode()
+        )
+        return await _send(request, iter((data,)), PROOF_FILE, "application/octet-stream")
+
+
+def zip_name(batch: bytes) -> str:
+    """Return the name under which a browser saves a batch's zip. It has no text of the author."""
+    return f"batch-{batch.hex()[:NAME_DIGITS]}.zip"
+
+
+def why_no_download(context: ApiContext) -> Refusal | None:
+    """Return why no zip or table can begin now, or None if one can."""
+    running, limit = context.load.downloads, context.config.downloads_at_once
+    if not limit:
+        return Refusal.OFF
+    return Refusal.BUSY if running[ZIP_FILE] + running[METADATA_FILE] >= limit else None
+
+
+@contextmanager
+def _running(context: ApiContext, name: str) -> Iterator[None]:
+    """Count a download of the file `name` for the duration of the block. Raise `ApiProblem` if there are too many."""
+    running = context.load.downloads
+    if name == PROOF_FILE:
+        refusal = Refusal.BUSY if running[name] >= PROOFS_AT_ONCE else None
+    else:
+        refusal = why_no_download(context)
+    if refusal is Refusal.OFF:
+        raise ApiProblem(403, refusal, "this node offers no downloads; use `facechain fetch`")
+    if refusal is Refusal.BUSY:
+        raise try_again(
+            refusal, "this node is busy with other downloads; try again, or use `facechain fetch`"
+        )
+    running[name] += 1
+    try:
+        with in_lane(Lane.DOWNLOADS):
+            yield
+    finally:
+        running[name] -= 1
+
+
+def _to_page(request: web.Request, batch: bytes, problem: ApiProblem) -> web.Response:
+    """Send a refused browser to the batch's page, which explains the refusal. Raise `problem` for other clients."""
+    if "text/html" not in request.headers.get("Accept", ""):
+        raise problem
+    network = context_of(request).node.chain.network_id.hex()
+    page = f"../../../statement/{batch.hex()}?network={network}&{REFUSAL_PARAMETER}={problem.code}"
+    return web.Response(status=303, headers={"Location": page})
+
+
+async def _send(
+    request: web.Request, pieces: Iterator[bytes], name: str, media_type: str
+) -> web.StreamResponse:
+    """Stream a file. After its first bytes, a failure drops the connection, which tells the client that it is cut."""
+    context = context_of(request)
+    data = await context.reader.transfer(lambda: _next_step(pieces))
+    response = web.StreamResponse(headers=SECURITY_HEADERS)
+    response.headers.update(
+        {"Content-Type": media_type, "Content-Disposition": f'attachment; filename="{name}"'}
+    )
+    set_sharing_headers(request, response, context.config)
+    await response.prepare(request)
+    is_whole = False
+    try:
+        while data and request.method != "HEAD":
+            for start in range(0, len(data), WRITE_BYTES):
+                async with asyncio.timeout(WRITE_SECONDS):
+                    await response.write(data[start : start + WRITE_BYTES])
+            data = await context.reader.transfer(lambda: _next_step(pieces))
+        is_whole = True
+    except (ConnectionError, TimeoutError):
+        _log.debug("the client stopped reading %s", request.path)
+    except (ApiProblem, StorageUnavailable, OSError) as error:
+        _log.warning("the download of %s was cut short: %s", request.path, error)
+    except Exception:  # noqa: BLE001 - the middleware would send its answer as part of the file
+        _log.exception("the download of %s failed", request.path)
+    finally:
+        if not is_whole and request.transport is not None:
+            request.transport.abort()
+    return response
+
+
+def _next_step(pieces: Iterator[bytes]) -> bytes:
+    """Return the next pieces of a file, or nothing at its end."""
+    taken, size_bytes, deadline = [], 0, time.monotonic() + STEP_SECONDS
+    for piece in pieces:
+        taken.append(piece)
+        size_bytes += len(piece)
+        if size_bytes >= STEP_BYTES or (size_bytes and time.monotonic() > deadline):
+            break
+    return b"".join(taken)
