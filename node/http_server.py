@@ -19,6 +19,8 @@ from .api.base.chain_snapshot import SnapshotReader
 from .api.base.image_file_storage import ImageFileStore
 from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.node_interface import NodePort
+from .api.handlers import faces
+from .api.handlers.face_files import FaceFiles
 from .api.handlers.metrics import Metrics
 from .api.handlers.server_config_and_context import CONTEXT, ApiConfig, ApiContext, context_of
 from .api.indexing import keep_indexing
@@ -28,8 +30,10 @@ from .api.openapi import openapi_document
 from .api.routes import ROUTES
 from .api.s3_monitor import maintain_bucket
 from .api.upload_cleanup import sweep_uploads
+from .api.views.face_choice import FaceChooser
 from .explorer.page_helpers import not_found_as_page
 from .explorer.pages import add_pages
+from .explorer.statement_page import LABELS
 from .explorer.thumbnails import THUMBNAILS
 from .image_store.regenerated_portraits import RegeneratedPortraits
 from .image_store.unservable_files import WithheldFiles
@@ -67,14 +71,27 @@ def create_application(context: ApiContext) -> web.Application:
     is_whole = not context.config.detect_only
     for route in ROUTES:
         if is_whole or route.path in DETECT_ONLY_PATHS:
-            app.router.add_route(route.method, route.path, route.handler)
+            path = faces.ROUTER_PATH if route.path == faces.PATH else route.path
+            app.router.add_route(route.method, path, route.handler)
     app.on_cleanup.append(_close_uploads)
     add_pages(app)
+    _add_faces(app)
     _answer_head(app.router)
     if is_whole:
         app.router.add_get(OPENAPI_PATH, _get_openapi)
         app.router.add_route("*", MISSING_OBJECTS, _refuse_method)
     return app
+
+
+def _add_faces(app: web.Application) -> None:
+    """Let faces by address share the explorer's labels, and its limits on regenerating."""
+    files = FaceFiles(app[THUMBNAILS].regenerate)
+    app[faces.FACES] = faces.Faces(chooser=FaceChooser(app[LABELS].of), files=files)
+
+    async def close(_app: web.Application) -> None:
+        files.close()
+
+    app.on_cleanup.append(close)
 
 
 async def _close_uploads(app: web.Application) -> None:
@@ -115,13 +132,13 @@ def _admit(server: web.Server, context: ApiContext) -> asyncio.Protocol:
 
 
 def _forget_when_erased(context: ApiContext, application: web.Application) -> None:
-    """Arrange that when an image file is erased, its cached thumbnail and its indexed C2PA manifests go too."""
+    """Arrange that when an image file is erased, its cached copies and its indexed C2PA manifests go too."""
     folders, loop = context.config.images, asyncio.get_running_loop()
     if folders is not None and context.manifests is not None:
         folders.on_erased.append(context.manifests.forget)
     if folders is not None and THUMBNAILS in application:
-        forget = application[THUMBNAILS].forget
-        folders.on_erased.append(lambda digests: loop.call_soon_threadsafe(forget, digests))
+        for cache in (application[THUMBNAILS], application[faces.FACES].files):
+            folders.on_erased.append(partial(loop.call_soon_threadsafe, cache.forget))
 
 
 def _own_url(listening: socket.socket) -> str:

@@ -299,6 +299,7 @@ class Node:
                 token=self._keys.api_token,
                 read_token=self.config.api_read_token,
                 detect_only=self.config.api_detect_only,
+                faces=self.config.api_faces,
                 tokens=Tokens(self.config.layout.tokens),
                 public_url=self.config.link_address,
                 operator_url=self.config.operator_url or None,

@@ -35,6 +35,10 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before. "
     "It has `truncated` if there are more than the 100 that are listed.",
     "get_batch_images": "Lists the images in order, 100 by default. For the next page, pass `next_first` as `first`.",
+    "get_face": "`id` is that of any part or of the group, and `text` is the rest of the path. Without `size` and "
+    "`border`, the answer has the registered pixels. If the image is withdrawn or erased, the text gets another, and "
+    "caches may keep the old one for a day. If this node hides or lacks the file, the answer is 404 "
+    "`object-not-available`. Pages of any origin may use the answer, unless reads need a token.",
     "get_batch_grants": "Lists the newest 1,000 grants, oldest first. `truncated` says whether there are more.",
     "get_image": "Pixel hashes are tried first. Several keys can register the same image, and the response lists "
     "at most 100 of these claims. The error `not-registered` also has a `result`: `not-found`, or `cannot-tell` if "
@@ -256,7 +260,7 @@ The `code` of an error is the name of a rule of the protocol, or one of these:
 | 400 | `unknown-parameter` | The route does not know a query parameter, and did nothing. `/v1/marked-images` and \
 `/v1/references` refuse every unknown one. Other routes that write refuse `private`, `unpublished`, `encrypt`, \
 `publish` and near misses such as `privat` or `isPrivate=true`, and ignore the rest with a warning in `warnings` and \
-in the header `Facechain-Warning`. Reads ignore them all. |
+in the header `Facechain-Warning`. Reads ignore them all, except that the address of a face refuses near misses. |
 | 400 | `decode-error` | The body is not in the canonical binary form. |
 | 400 | `image-…` | The file cannot be registered. |
 | 400 | `watermark-impossible` | No watermark could be read back from the image. Add `watermark_optional=true` to \
@@ -270,6 +274,8 @@ one. |
 | 403 | `not-published` | The key that first registered an uploaded file has not published it. |
 | 404 | `not-registered` | The chain has no such image. |
 | 404 | `labels-not-published` | The batch's author has published no labels. |
+| 404 | `not-published`, `no-face`, `faces-off` | There is no face at this address: the batch's images are not \
+published, none is left to choose, or the operator has turned the route off. |
 | 404 | `not-marked` | The token's key has not marked a file with this hash. |
 | 404 | `object-not-available`, `objects-disabled` | This node does not have the file, or stores no files at all. |
 | 404 | `peer-not-found`, `ban-not-found`, `block-not-found`, `statement-not-found`, `manifest-not-found`, \

@@ -23,6 +23,7 @@ PATH_PATTERNS: Final = {
     "block": "^([0-9]{1,19}|[0-9a-fA-F]{64})$",
     "code": "^[0-9a-fA-F]{16}$",
     "manifestId": "^[^/]{1,255}$",
+    "text": r"^[\s\S]*$",
     "role": f"^({'|'.join(role.label for role in Role)})$",
 }
 """Regular expressions for the path parameters that are not 64 hex digits, by parameter name."""

@@ -24,6 +24,7 @@ from .base.route_types import Access, Handler, Query, Route
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
 from .handlers import c2pa_manifest_search as bindings
+from .handlers import faces
 from .handlers import mark_and_register_upload as marked
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
@@ -145,7 +146,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="q",
-                about="words that must all be in the title, or in the name of the model or author",
+                about="words that must all be in the title, or in the name of the model or author, ignoring accents",
                 pattern=f"^.{{0,{SEARCH_CHARACTERS_MAX}}}$",
             ),
             Query(name="before", about="`next_before` of the previous page", maximum=2**63 - 1),
@@ -179,6 +180,15 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/batches/{id}/clusters",
         registry.get_batch_clusters,
         "How many images of a batch are in each cluster",
+        errors=(404,),
+    ),
+    _get(
+        faces.PATH,
+        faces.get_face,
+        "The image of a published batch that a text chooses, the same on every node",
+        query=faces.PARAMETERS,
+        answers=("image/*",),
+        headers=faces.HEADERS,
         errors=(404,),
     ),
     _get(

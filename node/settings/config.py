@@ -164,6 +164,11 @@ class NodeConfig:
     api_detect_only: bool = _setting(
         default=False, kind=FLAG, about="whether to serve only the page /detect and the routes that it needs"
     )
+    api_faces: bool = _setting(
+        default=True,
+        kind=FLAG,
+        about="whether to serve faces by their address, /v1/batches/ID/faces/TEXT, which other sites may embed",
+    )
     api_origins: tuple[str, ...] = _setting(
         (), listed(ORIGIN), "origins whose web pages may read the API (CORS); * allows all"
     )

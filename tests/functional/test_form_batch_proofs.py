@@ -75,7 +75,7 @@ def test_batch_proof_alone_and_with_an_image_in_either_field(keeper, tmp_path):
     for page in (send(keeper, image=portrait(3), proof=proof), send(keeper, image=proof, proof=copy)):
         assert (found(page, "proof"), found(page, "regenerated")) == (["verified"], ["same"])
         assert "Your image is number 00000003" in page
-    names = {"FOLDER": "set", "batch.fcproof": "set/batch.fcproof", "IMAGE": "set/images/00000003.png"}
+    names = {"FOLDER": "set", "PROOF": "set/batch.fcproof", "IMAGE": "set/images/00000003.png"}
     assert [words[0] for words in commands(page)] == ["verify", "audit"]
     for words in commands(page):
         assert "--regenerate" in words

@@ -17,7 +17,7 @@ from support.producer_rounds import round_name
 NOT_FOUND = frozenset(
     {
         *("/v1/batches/{id}/labels", "/v1/objects/{hash}", "/thumbnail/{hash}", "/v1/manifests/{manifestId}"),
-        *("/v1/marked-images/{hash}", "/v1/matches/byBinding"),
+        *("/v1/marked-images/{hash}", "/v1/matches/byBinding", "/v1/batches/{id}/faces/{text}"),
         *("/v1/batches/{id}/dataset.zip", "/v1/batches/{id}/metadata.jsonl"),
     }
 )
@@ -47,6 +47,7 @@ def every_get(chain: ChainReader, number: int) -> dict[str, str]:
         "root": header.records_root.hex(),
         "role": "submitter",
         "manifestId": "none",
+        "text": "user-17",
     }
     binding = base64.b64encode(b"\x21\x07" + bytes(32)).decode()
     special = {

@@ -17,7 +17,8 @@ needs_nginx = pytest.mark.skipif(
 
 def nginx_command(folder, site, certified_name):
     """Write the settings and `fullchain.pem` into `folder`, and return the command that runs nginx in the foreground."""
-    request = f"req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName={certified_name}"
+    key = "ec -pkeyopt ec_paramgen_curve:prime256v1"  # Chromium accepts no Ed25519 certificate
+    request = f"req -x509 -newkey {key} -nodes -subj /CN=node -addext subjectAltName={certified_name}"
     files = "-keyout key.pem -out fullchain.pem"
     subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
     site = site.replace("/etc/ssl/facechain", str(folder))

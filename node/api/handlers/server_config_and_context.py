@@ -88,6 +88,8 @@ class ApiConfig:
     """Whether clients need an API token even for read-only requests. The health check `/healthz` never needs one."""
     detect_only: bool = False
     """Whether the server offers only the page `/detect`, for checking an image, and the API routes that it uses."""
+    faces: bool = True
+    """Whether the server answers requests for faces by their address."""
     tokens: Tokens = field(default_factory=Tokens)
     """API tokens that the operator created by name. The node's main API token and admin token stay valid too."""
     origins: frozenset[str] = frozenset()

@@ -72,6 +72,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         api_token_file = "token"
         api_read_token = true
         api_detect_only = true
+        api_faces = false
         api_origins = ["https://museum.example", "*"]
         api_admin_token_file = "admin"
         api_admin = ["192.0.2.0/24"]
@@ -127,6 +128,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,
         api_detect_only=True,
+        api_faces=False,
         api_origins=("https://museum.example", "*"),
         api_admin_token_file=tmp_path / "etc" / "admin",
         api_admin=(PeerPattern(network=IPv4Network("192.0.2.0/24")),),

@@ -1,0 +1,148 @@
+"""Makes and caches the files that `GET /v1/batches/{id}/faces/{text}` answers with."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Final
+
+from ....consensus.image_records import Record
+from ....media.formats.identification import HEIC, PNG, TIFF, format_of
+from ....media.pixels.copies import CopyOptions, make_copy
+from ....media.pixels.pixel_hashing import (
+    ImageRejected,
+    Pixels,
+    decode_as_displayed,
+    decode_image,
+    pixel_hash,
+)
+from ....media.pixels.png_encoding import encode_png
+from ...image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+from ..base.error_responses import ApiProblem
+from .server_config_and_context import ApiContext
+
+KEPT_BYTES: Final = 32 << 20
+FILE_BYTES_KEPT: Final = 2 << 20
+"""A larger file is not cached, since it would push out hundreds of faces."""
+WAITING_MAX: Final = 128
+"""Most requests that wait for a stored file to be read and scaled. Further ones get 503."""
+_ENTRY_BYTES: Final = 512
+"""Estimated memory of a cache entry besides its file, which may be tiny."""
+
+Regenerate = Callable[[RegeneratedPortraits, Portrait], Awaitable[Pixels | None]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FaceFile:
+    """An image that browsers can show."""
+
+    data: bytes
+    media_type: str
+
+
+class FaceFiles:
+    """Makes files one at a time in a thread of its own, and keeps them in an LRU cache. Use it on the event loop."""
+
+    def __init__(self, regenerate: Regenerate) -> None:
+        """`regenerate` is the explorer's, so that all visitors share one limit."""
+        self._regenerate = regenerate
+        self._kept: dict[tuple[Record, CopyOptions], FaceFile] = {}
+        self.kept_bytes = 0
+        self._waiting = 0
+        self._making = asyncio.Lock()
+        self._thread = ThreadPoolExecutor(1, "faces")
+
+    async def get(
+        self, context: ApiContext, record: Record, options: CopyOptions, *, is_portrait: bool
+    ) -> FaceFile | None:
+        """Return a registered image or its copy, or None if it is not available.
+
+        The caller must have checked that this node may show the image, because a cached file is returned as it is.
+
+        Raises:
+            ApiProblem: 503 `busy`, if too many requests are waiting.
+        """
+        key = (record, options)
+        if (made := self._kept.pop(key, None)) is not None:
+            self._kept[key] = made
+            return made
+        made = await self._make(context, record, options, is_portrait=is_portrait)
+        if made is not None and len(made.data) <= FILE_BYTES_KEPT and key not in self._kept:
+            self._kept[key] = made
+            self.kept_bytes += len(made.data) + _ENTRY_BYTES
+            while self.kept_bytes > KEPT_BYTES:
+                self._drop(next(iter(self._kept)))
+        return made
+
+    async def _make(
+        self, context: ApiContext, record: Record, options: CopyOptions, *, is_portrait: bool
+    ) -> FaceFile | None:
+        """Try the stored file, then the built-in generator, and then the peers."""
+        objects, digest, loop = context.objects, record.file_hash, asyncio.get_running_loop()
+        if objects is None:
+            return None
+        fetched = None
+        if not await context.reader.transfer(lambda: objects.holds(digest)):
+            if is_portrait and (pixels := await self._regenerated(context, record)):
+                return await loop.run_in_executor(self._thread, _encode, pixels, options)
+            if (fetched := await context.image_file(digest, encrypted=False)) is None:
+                return None
+        if self._waiting >= WAITING_MAX:
+            message = f"the node is busy making {self._waiting} faces; try again"
+            raise ApiProblem(503, "busy", message, headers={"Retry-After": "1"})
+        self._waiting += 1
+        try:
+            async with self._making:  # so that only one stored file is in memory
+                data = fetched or await context.reader.transfer(lambda: objects.get(digest))
+                if data is None:
+                    return None
+                expected = record.pixel_hash if is_portrait else None
+                async with context.uploads.alone_if_large(data):
+                    return await loop.run_in_executor(self._thread, _convert, data, options, expected)
+        finally:
+            self._waiting -= 1
+
+    async def _regenerated(self, context: ApiContext, record: Record) -> Pixels | None:
+        if context.objects is None or (portraits := context.objects.portraits) is None:
+            return None
+        portrait = await context.reader.run(lambda: portraits.to_show(record.file_hash))
+        if portrait is None or portrait.record.pixel_hash != record.pixel_hash:
+            return None
+        return await self._regenerate(portraits, portrait)
+
+    def _drop(self, key: tuple[Record, CopyOptions]) -> None:
+        self.kept_bytes -= len(self._kept.pop(key).data) + _ENTRY_BYTES
+
+    def forget(self, digests: Collection[bytes]) -> None:
+        """Remove everything that was made of these erased files from the cache."""
+        erased = set(digests)
+        for key in [key for key in self._kept if key[0].file_hash in erased]:
+            self._drop(key)
+
+    def close(self) -> None:
+        """Stop the thread, cancelling queued work."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+
+def _convert(data: bytes, options: CopyOptions, expected_pixels: bytes | None) -> FaceFile | None:
+    """Return a registered file as it is, unless a copy is asked for or browsers cannot show its format.
+
+    A portrait's file must have its record's pixel hash, or a node that regenerates it would show another image.
+    """
+    if expected_pixels is not None:
+        try:
+            if pixel_hash(decode_image(data)) != expected_pixels:
+                return None
+        except ImageRejected:
+            return None
+    found = format_of(data)
+    if options == CopyOptions() and found is not None and found not in {TIFF, HEIC}:
+        return FaceFile(data=data, media_type=found.media_type)
+    pixels = decode_as_displayed(data)
+    return None if pixels is None else _encode(pixels, options)
+
+
+def _encode(pixels: Pixels, options: CopyOptions) -> FaceFile:
+    return FaceFile(data=encode_png(make_copy(pixels.to_array(), options=options)), media_type=PNG.media_type)
