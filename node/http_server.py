@@ -137,8 +137,9 @@ def _forget_when_erased(context: ApiContext, application: web.Application) -> No
     if folders is not None and context.manifests is not None:
         folders.on_erased.append(context.manifests.forget)
     if folders is not None and THUMBNAILS in application:
-        for cache in (application[THUMBNAILS], application[faces.FACES].files):
-            folders.on_erased.append(partial(loop.call_soon_threadsafe, cache.forget))
+        thumbnails, files = application[THUMBNAILS], application[faces.FACES].files
+        folders.on_erased.append(lambda digests: loop.call_soon_threadsafe(thumbnails.forget, digests))
+        folders.on_erased.append(lambda digests: loop.call_soon_threadsafe(files.forget, digests))
 
 
 def _own_url(listening: socket.socket) -> str:

@@ -4,7 +4,8 @@
 
 Each batch has labels like one of portraits, tiny files, and parts of 10,000 images. A real node answers one request
 at a time on a kept connection. The kinds of request take turns, and each figure is the median of the rounds, in
-milliseconds. `face` asks for 200 texts again, and `new_text` for texts that were never asked, which mostly lead to
+milliseconds: of the clock, and with `_cpu` of the node's processor time.
+`face` asks for 200 texts again, and `new_text` for texts that were never asked, which mostly lead to
 images that are not cached. `first_filter_ms` is the one request that computes the attributes of all images.
 The last line of stdout is JSON.
 """
@@ -18,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
+from bench_pages import cpu_seconds
 from PIL import Image
 
 from facechain.consensus.enums_and_permissions import StageType
@@ -117,7 +119,11 @@ def main() -> None:
             for turn in range(options.rounds):
                 for size, batch in batches.items():
                     for kind, paths in requests(*batch, turn=turn).items():
+                        before = cpu_seconds(node.pid)
                         times[size, kind].append(milliseconds(paths))
+                        times[size, f"{kind}_cpu"].append(
+                            (cpu_seconds(node.pid) - before) * 1_000 / len(paths)
+                        )
     for (size, kind), measured in times.items():
         result[size][f"{kind}_ms"] = round(median(measured), 3)
     sys.stdout.write(json.dumps(result) + "\n")
