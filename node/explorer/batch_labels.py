@@ -23,6 +23,7 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.image_registrations import stage_summary
 from ..bounded_dict import put_bounded
 from ..proofs.revocation_status import RevocationReader
+from .label_summaries import LabelSummaries
 
 if TYPE_CHECKING:
     import numpy as np
@@ -94,6 +95,7 @@ class LabelCache:
     def __init__(self) -> None:
         self._parts: dict[bytes, PartLabels] = {}
         self._lock = Lock()
+        self.published = LabelSummaries()
 
     def of(self, snapshot: ChainSnapshot, statement: Statement) -> PartLabels:
         """Return the labels of a batch statement that is on the chain."""

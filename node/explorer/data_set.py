@@ -13,6 +13,7 @@ import numpy as np
 from ...consensus.image_records import NO_CLUSTER
 from ...media.portraits.labels import portrait_request
 from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
+from ...media.portraits.recipe import PortraitRecipe
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.error_responses import bad_request
 from ..api.base.image_file_storage import ImageFileStore
@@ -22,6 +23,7 @@ from ..api.views.batch_parts import group_parts
 from ..api.views.data_sets import DataSetReader, batch_title, common_size
 from ..api.views.image_registrations import stage_summary
 from ..index.chain_index import Place
+from ..proofs.batch_cache import CachedBatch
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .image_grid import Page, add_revocation_status, face_view
 from .revocation_status import ImageStatuses
@@ -33,6 +35,11 @@ CLUSTERS_LISTED_MAX: Final = 1_000
 PEOPLE_PER_PAGE: Final = 12
 FACES_PER_ROW: Final = 8
 PREVIEW_FACES: Final = 8
+FILES_SAMPLED: Final = 64
+"""From this many images, the page estimates how many files the node lacks. A download counts them all."""
+ZIP_BYTES_PER_IMAGE: Final = 220
+"""What a zip has besides an image's file: its entry, its record in the proof file, and its compressed row."""
+ZIP_BYTES_FIXED: Final = 15_000
 NUMBER_MAX: Final = 2**32 - 1
 
 
@@ -94,6 +101,26 @@ class DataSet:
         counts = np.bincount(self._column(name), minlength=len(ATTRIBUTES[name]))
         return dict(zip(ATTRIBUTES[name], counts.tolist(), strict=True))
 
+    @property
+    def recipe(self) -> PortraitRecipe | None:
+        """The seed and the options that all parts share, if they are public portraits."""
+        return self._recipe
+
+    def spread(self, count: int) -> list[bytes]:
+        """Return the file hashes of at most `count` images from all over the batch."""
+        total, hashes = int(self._starts[-1]), []
+        for image in dict.fromkeys(at * total // count for at in range(count)):
+            opened, index = self._open(image)
+            if opened is not None:
+                hashes.append(opened.records[index].file_hash)
+        return hashes
+
+    def _open(self, image: int) -> tuple[CachedBatch | None, int]:
+        """Return the part that has an image, and the image's position in it."""
+        part = int(np.searchsorted(self._starts, image, side="right")) - 1
+        opened = self._snapshot.batches.open(self._snapshot.chain, self._parts[part].place)
+        return opened, image - int(self._starts[part])
+
     def preview(self) -> list[dict[str, Any]]:
         """Return a few images from all over the batch, of those that this node shows and that are not withdrawn."""
         total = int(self._starts[-1])
@@ -135,10 +162,9 @@ class DataSet:
     def _faces(self, images: Sequence[int]) -> list[dict[str, Any]]:
         faces, recipe = [], self._recipe
         for image in images:
-            part = int(np.searchsorted(self._starts, image, side="right")) - 1
-            opened = self._snapshot.batches.open(self._snapshot.chain, self._parts[part].place)
+            opened, index = self._open(image)
             if opened is not None:
-                face = face_view(opened, image - int(self._starts[part]), self._objects)
+                face = face_view(opened, index, self._objects)
                 if recipe:
                     face["request"] = portrait_request(recipe.seed, face["generator_index"], recipe.options)
                 faces.append(face)
@@ -175,15 +201,27 @@ def data_set_view(
     )
     reader, headers = DataSetReader(snapshot, objects), [part.header.batch or header for _, part in found]
     published = snapshot.catalogue.published_parts(snapshot, [part.id for _, part in found])
+    size_bytes, summary = reader.download_bytes(published) if published else None, data.summary()
+    height, checkpoint = max(at.height for at, _ in found), snapshot.state.checkpoint()
+    # A download has all parts, even if the page shows only one of them.
+    scale = 1 if is_whole else max(len(ids), 1)
     return {
-        **data.summary(),
+        **summary,
         **data.browse(read_filters(query), number),
         # If these images were registered before, the group's id leads to that registration and not to this one.
         "id": header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id,
         "title": batch_title(snapshot, headers[0], (part.id for _, part in found)),
         "author": found[0][1].author.hex(),
         **common_size(headers),
-        "download_bytes": reader.download_bytes(published) if published else None,
+        "download_bytes": size_bytes,
+        "zip_bytes": size_bytes
+        and ZIP_BYTES_FIXED + scale * (size_bytes + ZIP_BYTES_PER_IMAGE * summary["images"]),
+        "all_images": scale * summary["images"],
+        "sample": data.spread(FILES_SAMPLED),
+        "header": headers[0],
+        "recipe": data.recipe,
+        "time_ms": snapshot.header_at(height).header.time_ms,
+        "is_final": checkpoint is not None and checkpoint[0] >= height,
         "preview": data.preview(),
         "is_whole": is_whole,
         "lacks_parts": max(len(ids), 1) < header.part_count,

@@ -11,16 +11,21 @@ from ...consensus.audit.revocation import Reason
 from ...consensus.enums_and_permissions import Kind
 from ...consensus.payloads import Stage
 from ...consensus.statement import BatchHeader
+from ...consensus.withhold_or_erase_requests import Publication
 from ...media.dataset.title import title_in
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.error_responses import not_found
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint
+from ..api.handlers.batch_contents import Refusal
+from ..api.handlers.batch_downloads import REFUSAL_PARAMETER, why_no_download
+from ..api.handlers.data_set_handlers import link_to
 from ..api.handlers.server_config_and_context import ApiContext, context_of
 from ..api.views.batch_parts import group_parts
 from ..api.views.data_sets import batch_title
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import MempoolStatus, payload_view, statement_view
+from .batch_card import card_view
 from .batch_labels import LabelCache
 from .image_grid import face_page
 from .page_helpers import link_view, show_page
@@ -62,9 +67,27 @@ async def statement(request: web.Request) -> web.Response:
     if header is None or header.batch is None:
         return await show_page(request, "statement.html", **values)
     if data:
+        values |= await _card(request, data)
         return await show_page(request, "batch.html", link=link_view(request, data["id"]), **values)
     title = await _title(context, statement_id, header.batch)
     return await show_page(request, "batch_unavailable.html", batch_title=title, **values)
+
+
+async def _card(request: web.Request, data: dict[str, Any]) -> dict[str, Any]:
+    """Return the card of a published batch, and why no zip is offered now, if none is."""
+    if data["publication"] != Publication.PUBLISHED:
+        return {"card": None}
+    context, summaries, link = (
+        context_of(request),
+        request.app[LABELS].published,
+        link_to(request, data["id"]),
+    )
+    card = await context.reader.view(lambda snapshot: card_view(snapshot, context, summaries, data, link))
+    # The page only estimates, so a refused download says what it found. Only the node knows whether it is still busy.
+    named = request.query.get(REFUSAL_PARAMETER)
+    found = named if named in {Refusal.LACKS_FILES, Refusal.TOO_MANY, Refusal.HIDDEN} else None
+    refusal = card["refusal"] or found or why_no_download(context)
+    return {"card": card, "refusal": refusal, "was_busy": refusal is None and named == Refusal.BUSY}
 
 
 def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> dict[str, Any]:

@@ -1,0 +1,159 @@
+"""Prepares what a published batch's page has of its card, its Croissant description and its downloads.
+
+The sentences are those of the card in the zip. A page must be cheap, so it reads no table and looks at few files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final
+
+from ...consensus.audit.model_terms import DECLARED_ORIGIN
+from ...consensus.enums_and_permissions import StageType
+from ...consensus.payloads import Stage
+from ...consensus.statement import BatchHeader
+from ...consensus.withhold_or_erase_requests import FileState
+from ...media.dataset import card
+from ...media.dataset.built_in_models import VARIETIES
+from ...media.dataset.croissant import Published, croissant_for_page
+from ...media.dataset.fetched_texts import column_meanings, image_file_name
+from ...media.dataset.link import BatchLink
+from ...media.dataset.people import portrait_columns
+from ...media.dataset.published_labels import RecordedFile
+from ...media.dataset.table import CLUSTER, encode_row
+from ...media.dataset.table_summary import summarize_table
+from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hidden_by_operator, hides_card
+from ..api.handlers.batch_downloads import why_no_download, zip_name
+from ..api.handlers.server_config_and_context import ApiContext
+from ..image_store.label_status import is_any_withdrawn
+from ..image_store.s3_bucket import StorageUnavailable
+from ..proofs.key_names import names_of
+from .label_summaries import LabelColumn, LabelSummaries
+
+FORMATS_SAMPLED: Final = 8
+"""From this many files, the page takes the formats of all."""
+COLUMNS_SHOWN_MAX: Final = 24
+
+
+def card_view(
+    snapshot: ChainSnapshot,
+    context: ApiContext,
+    summaries: LabelSummaries,
+    data: Mapping[str, Any],
+    link: BatchLink,
+) -> dict[str, Any]:
+    """Return the template values for a published batch. `data` is the result of `data_set_view`."""
+    parts, header = [bytes.fromhex(part) for part in data["parts"]], data["header"]
+    stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
+    generation = next((item for item in stages.values() if item.stage_type is StageType.GENERATION), None)
+    is_hidden = hides_card(snapshot, parts, header)
+    published = (
+        ()
+        if is_hidden
+        else _published_labels(snapshot, context, summaries, parts, header=header, stages=stages)
+    )
+    recipe, row = data["recipe"], dict[str, object]({CLUSTER: 0} if data["clusters"] else {})
+    if recipe is not None:
+        row |= portrait_columns(recipe.seed, 0, recipe.options, "")
+    authored = {column.name: column.kind for column in published or () if column.name not in row}
+    refusal, suffixes = _sample_files(snapshot, context, data)
+    refusal = Refusal.HIDDEN if is_hidden else refusal
+    about = card.DataCard(
+        title=f"{data['images']:,} image{'' if data['images'] == 1 else 's'}",
+        images_hash=link.batch,
+        model=stages.get(header.model),
+        terms=data["terms"],
+        is_declared=generation is not None and DECLARED_ORIGIN in generation.details,
+        variety=None if recipe is None else recipe.options.variety,
+        columns=column_meanings(row, authored),
+        suffixes=suffixes,
+    )
+    table, author = summarize_table([encode_row(row)], counted=()), bytes.fromhex(data["author"])
+    croissant = croissant_for_page(
+        card.description_of(about),
+        replace(table, types={**table.types, **authored}),
+        Published(
+            batch=link.batch,
+            network=snapshot.genesis.network_id,
+            author=names_of(snapshot.chain, snapshot.state).get(author, data["author"]),
+            time_ms=data["time_ms"],
+            link=str(link),
+        ),
+        title=data["title"],
+        files_url=f"{link.node.rstrip('/')}/v1/batches/{link.batch.hex()}",
+        has_zip=refusal is None and why_no_download(context) is not Refusal.OFF,
+    )
+    return {
+        "facts": about.facts,
+        "variety": about.variety and f"{about.variety}. {VARIETIES[about.variety]}",
+        "published": published,
+        "columns_shown": COLUMNS_SHOWN_MAX,
+        "croissant": croissant,
+        "refusal": refusal,
+        "zip_name": zip_name(link.batch),
+        "portraits_max": context.config.download_portraits_max,
+        "operator_url": context.config.operator_url,
+        "load": "\n".join(card.LOAD_LINES),
+        "install": {
+            "warning": card.INSTALL_WARNING,
+            "steps": card.INSTALL_STEPS,
+            "command": card.INSTALL_COMMAND,
+        },
+    }
+
+
+def _published_labels(
+    snapshot: ChainSnapshot,
+    context: ApiContext,
+    summaries: LabelSummaries,
+    parts: Sequence[bytes],
+    *,
+    header: BatchHeader,
+    stages: Mapping[bytes, Stage],
+) -> tuple[LabelColumn, ...] | None:
+    """Return the published columns, or None if the batch has some that this node does not hand out."""
+    clustering, chain = stages.get(header.clustering), snapshot.chain
+    recorded = None if clustering is None else RecordedFile.in_stage(clustering.details)
+    if recorded is None:
+        return ()
+    is_gone = any(map(chain.erasures_of, parts)) or is_any_withdrawn(chain, (*parts, header.clustering))
+    if context.objects is None or is_gone or parts[0] in snapshot.hidden_ids:
+        return None
+    file = context.objects.get_labels(parts[0], recorded.digest)
+    return None if file is None else summaries.of(file, recorded)
+
+
+def _sample_files(
+    snapshot: ChainSnapshot, context: ApiContext, data: Mapping[str, Any]
+) -> tuple[Refusal | None, tuple[str, ...]]:
+    """Return why the node would probably refuse the zip, and the suffixes of the images."""
+    chain, objects = snapshot.chain, context.objects
+    sample: list[bytes] = data["sample"]
+    hidden = hidden_by_operator(context, sample)
+    served = [
+        digest
+        for digest in sample
+        if digest not in hidden and snapshot.files.state(chain, digest) is FileState.PUBLISHED
+    ]
+    if objects is None:
+        return Refusal.LACKS_FILES, ()
+    if not served and len(sample) == data["images"]:
+        return Refusal.HIDDEN, ()
+    held = [digest for digest in served if objects.holds(digest)]
+    lacking = (len(served) - len(held)) * data["all_images"] / max(len(sample), 1)
+    suffixes = {".png"} if lacking or not held else set()
+    with suppress(StorageUnavailable):
+        heads = filter(
+            None,
+            (objects.get(digest, size=HEAD_BYTES) for digest in held[:: len(held) // FORMATS_SAMPLED or 1]),
+        )
+        suffixes.update(image_file_name("", head) for head in heads)
+    refusal = None
+    if lacking and not data["is_provable"]:
+        refusal = Refusal.LACKS_FILES
+    elif lacking > context.config.download_portraits_max:
+        refusal = Refusal.TOO_MANY
+    return refusal, tuple(sorted(suffixes))
