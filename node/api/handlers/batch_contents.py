@@ -15,6 +15,7 @@ from threading import Lock
 from typing import Final
 
 from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch, verify_batch
+from ....consensus.audit.combine_registrations import Result, result_of
 from ....consensus.audit.judgement import TrustAnchors
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.statement import BatchHeader
@@ -100,7 +101,8 @@ class BatchContents:
         return None
 
     def _images(self) -> Iterator[BatchMember]:
-        return (image for image in _remaining(self.batch) if image.record.file_hash not in self.left_out)
+        remaining = (image for image in self.batch.images() if not (image.is_withdrawn or image.is_erased))
+        return (image for image in remaining if image.record.file_hash not in self.left_out)
 
     def _files(self) -> Iterator[tuple[BatchMember, bytes]]:
         runs = groupby(self._images(), key=lambda image: (image.part, image.record.file_hash in self.lacking))
@@ -180,7 +182,7 @@ def _read(
             )
     evidence = batch_evidence(snapshot, context.proofs, batch_id)
     batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
-    digests = [image.record.file_hash for image in _remaining(batch)]
+    digests = [digest for part in batch.parts for digest in _remaining_files(part)]
     if not digests:
         code = "erased" if any(part.erased for part in batch.parts) else "withdrawn"
         raise ApiProblem(410, code, "all images of the batch were withdrawn or erased")
@@ -199,14 +201,14 @@ def _find_files(
     objects = context.objects
     if objects is None:
         raise _unavailable("this node stores no images")
-    left_out = withheld | hidden_by_operator(context, (image.record.file_hash for image in _remaining(batch)))
+    left_out, count = set(withheld), 0
     lacking: dict[bytes, BatchPart] = {}
-    count = 0
-    for image in _remaining(batch):
-        if (digest := image.record.file_hash) not in left_out:
-            count += 1
-            if not objects.holds(digest):
-                lacking[digest] = image.part
+    for part in batch.parts:
+        digests = _remaining_files(part)
+        left_out |= hidden_by_operator(context, digests)
+        served = set(digests) - left_out
+        count += len(served)
+        lacking |= {item: part for item in served - objects.files.among(served) if not objects.holds(item)}
     if not count:
         raise ApiProblem(404, Refusal.HIDDEN, "this node serves no image of the batch; ask another node")
     try:
@@ -225,8 +227,12 @@ def _find_files(
     )
 
 
-def _remaining(batch: RegisteredBatch) -> Iterator[BatchMember]:
-    return (image for image in batch.images() if not (image.is_withdrawn or image.is_erased))
+def _remaining_files(part: BatchPart) -> list[bytes]:
+    """Return the file hashes of a part's images that are neither withdrawn nor erased."""
+    if result_of(part.claim.reasons) is Result.WITHDRAWN:
+        return []
+    gone = part.withdrawn | part.erased
+    return [digest for index, digest in enumerate(part.records.file_hashes()) if index not in gone]
 
 
 def _unavailable(text: str) -> ApiProblem:
