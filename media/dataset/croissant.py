@@ -155,7 +155,7 @@ def _content(about: Description, table: TableSummary) -> dict[str, object]:
 def with_publication(text: str, published: Published) -> str:
     """Add a registration to a Croissant file. A damaged file stays as it is, and so does what a user has stated.
 
-    What an earlier registration of the folder wrote is replaced. `with_croissant_title` decides about its creator.
+    What an earlier registration of the folder wrote is replaced.
     """
     content = _json_object(text)
     if content is None or "rai:dataCollection" not in content:
@@ -165,6 +165,8 @@ def with_publication(text: str, published: Published) -> str:
     renewed: list[str] = []
     if is_registered and earlier != new["identifier"]:
         renewed += ["identifier", "datePublished"]
+    if is_registered and not _has_named_creator(content):
+        renewed.append("creator")
     if is_registered and earlier in str(content.get("url")):
         renewed.append("url")
     return _encode(

@@ -1,7 +1,9 @@
 """A node sends a published batch as a zip that equals a fetched folder, within its limits."""
 
+import html
 import io
 import json
+import re
 import shlex
 import threading
 import zipfile
@@ -19,6 +21,7 @@ from facechain.cli.main import run
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.dataset.table import write_metadata
 from facechain.node.api.handlers import batch_downloads
 from facechain.node.api.handlers.batch_contents import BatchContents
 from facechain.node.client import NodeClient, verify_data_set
@@ -140,6 +143,63 @@ def test_zip_of_other_images_before_a_checkpoint_equals_the_fetched_folder(node)
     assert all(
         described[name] for name in ("license", "creator", "datePublished", "description", "distribution")
     )
+
+
+def test_published_labels_are_in_the_zip_and_on_the_page_until_an_erasure(node, capsys):
+    folder = images(Path("own"), 4)
+    rows = [
+        {"file_name": path.name, "person": f"Ms Secret {number // 2}", "mood": "<b>calm"}
+        for number, path in enumerate(sorted(folder.iterdir()))
+    ]
+    write_metadata(folder, rows)
+    making = (
+        "--images",
+        "own",
+        "--model",
+        "Mine",
+        "--publish-labels",
+        "--cluster-by",
+        "pixels",
+        "--clusters",
+        "1",
+    )
+    assert run(["produce", *making, "--out", "batch", "--no-submit"]) == 0, capsys.readouterr()
+    node.node.blocks_after_submit = 1
+    with NodeClient(node.url, token=node.token) as client:
+        batch = client.submit(Path("batch"), key=SUBMITTER, wait=1).batch
+    files, text = unzipped(node, batch), page(node, batch)
+    assert files == fetched(node, batch)
+    assert b"calm" in files["published-labels.json"]
+    assert ("&lt;b&gt;calm" in text, "2 different values" in text, "Ms Secret" in text) == (True, True, False)
+    with urlopen(f"{node.url}/v1/accounts/{SUBMITTER.public.hex()}") as answer:
+        sequence = json.load(answer)["next_sequence_with_mempool"]
+    erasure = node.node.sign(SUBMITTER, Erasure(batch=batch, record=0).payload(), sequence=sequence)
+    node._call(node.node.submit([erasure]))
+    assert not any(b"calm" in data for data in (*unzipped(node, batch).values(), page(node, batch).encode()))
+
+
+def test_page_has_the_card_and_keeps_users_text_out_of_its_markup():
+    title, address = '</script><script>alert("x")</script>', 'https://lab.example/?a="<b>'
+    with serving(operator_url=address, public_url="https://node.example") as node:
+        portraits, own = register(node, Path("batch"), 2).parts[0], submit(node, title=title)
+        text, other = page(node, own), page(node, portraits)
+    assert (title in text, address in text, "the operator's word" in text) == (False, False, True)
+    assert html.unescape(re.search(r'href="(https://lab[^"]*)"', text)[1]) == address
+    described = json.loads(re.search(r'ld\+json">(.*?)</script>', text)[1])
+    assert (described["name"], described["identifier"]) == (title, own.hex())
+    assert (
+        described["distribution"][0]["contentUrl"]
+        == f"https://node.example/v1/batches/{own.hex()}/dataset.zip"
+    )
+    preview = dict(re.findall(r'property="og:(\w+)" content="([^"]*)"', text))
+    assert html.unescape(preview["title"]).startswith(title)
+    assert preview["url"] == described["url"]
+    assert preview["image"].startswith("https://node.example/thumbnail/")
+    assert f'<time datetime="{described["datePublished"]}' in text
+    for words in ("load_dataset", "somebody else&#39;s project", "pip install ./", "not final yet"):
+        assert words in text
+    for words in ("WIDER FACE", "largely dim light", "much of their background"):
+        assert (words in other, words in text) == (True, False)
 
 
 def test_zip_has_no_withdrawn_erased_or_hidden_image(node):

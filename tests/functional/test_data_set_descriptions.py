@@ -3,22 +3,33 @@
 import hashlib
 import json
 import os
+import re
 import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from urllib.request import urlopen
 
 import pytest
 from PIL import Image
 
 from facechain.cli.main import run
 from facechain.gan.faces.load_generator import ASSETS
-from facechain.media.dataset.card import DataCard, write_card
+from facechain.media.dataset.card import DataCard, add_registration, set_title, write_card
+from facechain.media.dataset.registration_file import FolderRegistration
 from facechain.media.dataset.table import read_metadata, write_metadata
+from facechain.media.portraits.options import SAMPLINGS
+from facechain.media.portraits.recipe import PORTRAITS_SHA256
 from facechain.node.client import NodeClient
 from support.submitting import images
 
 OTHERS = DataCard(title="Faces", images_hash=b"", model=None, terms=None, is_declared=True, columns={})
+REQUIRED = (
+    *("@context", "@type", "conformsTo", "description", "license"),
+    *("name", "url", "creator", "datePublished", "distribution"),
+)
+"""The properties that Croissant 1.0 requires of a data set."""
 LOAD = """
 import hashlib, json, sys
 import datasets, mlcroissant
@@ -29,7 +40,7 @@ def plain(value):
     return value.decode() if isinstance(value, bytes) else value
 
 found = {}
-for folder in ("batch", "faces"):
+for folder in ("batch", "faces", "page"):
     described = mlcroissant.Dataset(jsonld=f"{folder}/croissant.json")
     assert not described.metadata.issues.errors
     rows = described.records("default")
@@ -68,6 +79,14 @@ def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_pat
             None,
         )
         client.fetch(found.batch.id, Path("faces"))
+    with urlopen(f"{keeper.url}/statement/{found.batch.id.hex()}") as answer:
+        embedded = re.search(rb'ld\+json">(.*?)</script>', answer.read())[1]
+    Path("page").mkdir()
+    Path("page/croissant.json").write_bytes(embedded)
+    for folder in ("batch", "faces", "page"):
+        content = json.loads(Path(folder, "croissant.json").read_text())
+        assert [name for name in REQUIRED if not content.get(name)] == []
+        assert content["identifier"] == found.batch.id.hex()
     Path("late").mkdir()
     name = f"images/{next(images(Path('late/images'), 1).iterdir()).name}"
     late = [None] * 120 + [1.5]
@@ -83,7 +102,7 @@ def test_loaders_read_what_produced_and_fetched_folders_describe(keeper, tmp_pat
         "HOME": str(tmp_path),
     }
     loaded = json.loads(subprocess.check_output([sys.executable, "-c", LOAD], env=os.environ | offline))
-    assert loaded["late"] == late
+    assert (loaded["late"], loaded["page"]) == (late, loaded["faces"])
     model_card = (ASSETS / "portraits/MODEL_CARD.md").read_text()
     for folder in map(Path, ("batch", "faces")):
         rows = list(read_metadata(folder))
@@ -115,3 +134,35 @@ def test_card_says_which_images_datasets_cannot_load_and_keeps_a_column_text():
     assert "cannot load the AVIF images." in card
     assert "- \\# big: theirs." in card
     assert "What is behind the faces" not in card
+
+
+@pytest.mark.parametrize("variety", dict.fromkeys((*SAMPLINGS, "studio")))
+def test_card_says_what_skin_means_in_its_variety(variety):
+    write_metadata(Path(), [{"file_name": "images/0.png"}])
+    model = SimpleNamespace(name="portraits", artifact=PORTRAITS_SHA256, details=())
+    write_card(Path(), replace(OTHERS, model=model, is_declared=False, variety=variety))
+    for text in (Path("README.md").read_text(), Path("croissant.json").read_text()):
+        assert ("is largely dim light" in text, "is well lit" in text) == (
+            variety != "studio",
+            variety == "studio",
+        )
+        assert "share much of their background" in text
+
+
+def test_registration_renews_its_own_croissant_properties_and_keeps_a_users():
+    def register(batch):
+        named = FolderRegistration(
+            network_id=bytes(32), network_name="n", author=batch, batch=batch, parts=(batch,)
+        )
+        add_registration(Path(), named, is_published=True, is_generated=False)
+        set_title(Path(), None, f"key {batch.hex()}")
+        return json.loads(Path("croissant.json").read_text())
+
+    write_metadata(Path(), [{"file_name": "images/0.png"}])
+    write_card(Path(), OTHERS)
+    first, second = register(b"\1" * 32), register(b"\2" * 32)
+    assert [name for name in REQUIRED if not first.get(name)] == []
+    assert "01" * 32 not in json.dumps(second)
+    own = {"url": "https://lab.example/faces", "creator": {"@type": "sc:Person", "name": "Zoë"}}
+    Path("croissant.json").write_text(json.dumps(second | own))
+    assert register(b"\3" * 32).items() >= (own | {"identifier": "03" * 32}).items()

@@ -19,8 +19,9 @@ from facechain.cli.main import run
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.base.encoding import pack
 from facechain.consensus.payloads import Retract
+from facechain.media.dataset.fetched_texts import WRITER, WRITERS
 from facechain.media.formats.chunks import png_chunk, png_chunks
-from facechain.node.client import ClientError, NodeClient, verify_data_set
+from facechain.node.client import ClientError, NodeClient, restore_batch, verify_data_set
 from facechain.node.client.auditing.data_set import batch_check
 from support.commands import output
 from support.forms import files_of
@@ -123,9 +124,15 @@ def test_answer_names_uncompared_files_and_the_command_for_an_exact_folder(verif
     assert run(["verify", "faces-exact", "--exact", "--network", fetched[1]]) == 0
 
 
-def test_stored_folder_of_the_first_writer_stays_exact():
-    folder = Path(__file__).parents[1] / "vectors/fetched-folder-1"
+@pytest.mark.parametrize("version", WRITERS.values())
+def test_stored_folder_of_each_writer_stays_exact_and_is_renewed_without_a_warning(version, tmp_path):
+    folder = shutil.copytree(
+        Path(__file__).parents[1] / f"vectors/fetched-folder-{version}", tmp_path / "faces"
+    )
     network = json.loads((folder / "registration.json").read_text())["network_id"]
+    assert verify_data_set(folder, network=network).is_exact
+    assert restore_batch(folder / "batch.fcproof", folder, network=network).warnings == ()
+    assert json.loads((folder / "registration.json").read_text())["writer"] == WRITER
     assert verify_data_set(folder, network=network).is_exact
 
 
@@ -143,7 +150,7 @@ def with_node(address):
     def change(folder):
         node = json.loads((folder / "registration.json").read_text())["link"].partition("/statement")[0]
         for name in ("registration.json", "README.md", "croissant.json"):
-            edit(name, node.encode(), address)(folder)
+            (folder / name).write_bytes((folder / name).read_bytes().replace(node.encode(), address))
 
     return change
 
