@@ -61,7 +61,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         held=held,
         detection=found,
         signed=signed,
-        regenerated=await _regenerate(request, result),
+        regenerated=await _regenerate(request, result, image),
         node_url=node_url(request),
     )
     if image and found is None:
@@ -88,13 +88,13 @@ def _is_about_an_image(data: bytes) -> bool:
     return is_proof(data) or looks_like_result(data)
 
 
-async def _regenerate(request: web.Request, result: dict[str, Any] | None) -> Regenerated | None:
+async def _regenerate(request: web.Request, result: dict[str, Any] | None, data: bytes) -> Regenerated | None:
     """Regenerate the uploaded image if exactly that image is registered as a portrait, and is not withdrawn."""
     if result is None or result["verdict"] != Result.VERIFIED.value:
         return None
     if not result["claims"] or result["claims"][0]["pruned"]:
         return None
-    return await check_portrait(request, result["claims"][0], result["upload"].pixel_hash)
+    return await check_portrait(request, result["claims"][0], result["upload"].pixel_hash, data)
 
 
 async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from ...consensus.withhold_or_erase_requests import FileState
+from ...media.pixels.further_data import find_further_data
 from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
 from ...media.portraits.recipe import CannotRegenerate
 from ..api.base.chain_snapshot import ChainSnapshot
@@ -28,13 +29,15 @@ class Regenerated(StrEnum):
     """What this node found, as values of the HTML attribute `data-regenerated`."""
 
     SAME = "same"
+    SAME_WITH_MORE = "same-with-more"
+    """The pixels are the same, but the file has further data. As in an audit, that is no proof."""
     OTHER = "other"
     NOT_TRIED = "not-tried"
     """Anybody can regenerate the image, but this node is busy, lacks the generator or does not show the image."""
 
 
 async def check_portrait(
-    request: web.Request, claim: Mapping[str, Any], shown_pixels: bytes | None
+    request: web.Request, claim: Mapping[str, Any], shown_pixels: bytes | None, data: bytes | None = None
 ) -> Regenerated | None:
     """Regenerate a registered image, and compare it. Return None unless it is a public, built-in portrait.
 
@@ -43,6 +46,7 @@ async def check_portrait(
         claim: the API's JSON for the registration, which must not be pruned.
         shown_pixels: the pixel hash of the file that the page is about, or None if it has none. A record may pair
             a portrait's pixel hash with the file of a photograph, so the record's own is not enough.
+        data: that file, if there is one.
     """
     context, recipes = context_of(request), request.app[RECIPES]
     portrait, is_shown = await context.reader.view(lambda snapshot: _find(snapshot, context, recipes, claim))
@@ -55,8 +59,11 @@ async def check_portrait(
         pixels = await request.app[THUMBNAILS].regenerate(portraits, portrait)
     except (ApiProblem, CannotRegenerate):
         return Regenerated.NOT_TRIED
-    is_same = pixels is not None and shown_pixels == portrait.record.pixel_hash
-    return Regenerated.SAME if is_same else Regenerated.OTHER
+    if pixels is None or shown_pixels != portrait.record.pixel_hash:
+        return Regenerated.OTHER
+    if data is not None and await context.reader.run(lambda: find_further_data(data)):
+        return Regenerated.SAME_WITH_MORE
+    return Regenerated.SAME
 
 
 async def check_shown_portrait(
@@ -74,7 +81,7 @@ async def check_shown_portrait(
         return Regenerated.NOT_TRIED
     async with context.uploads.alone_if_large(data):
         shown_pixels = await context.reader.run(lambda: _pixel_hash_of(data))
-    return await check_portrait(request, claim, shown_pixels)
+    return await check_portrait(request, claim, shown_pixels, data)
 
 
 def _pixel_hash_of(data: bytes) -> bytes | None:

@@ -54,6 +54,7 @@ async def test_every_documented_read_answers_in_its_media_type() -> None:
             "role": "producer",
             "manifestId": "urn:c2pa:1",
             "code": "0" * 16,
+            "text": "user-17",
         }
         for route in ROUTES:
             if route.method == "GET" and route.operation_id != "get_events":

@@ -168,6 +168,17 @@ def test_photograph_that_is_registered_as_a_portrait_is_never_confirmed(keeper, 
     assert "same" not in found(send(keeper, image=photograph()), "regenerated")
 
 
+def test_file_with_further_data_is_not_called_no_photograph(keeper, tmp_path):
+    data = portrait(0) + photograph()
+    batch = register(keeper, tmp_path / "batch", 1, instead={0: data})
+    write_objects(tmp_path / "objects", (describe(data),))
+    for page in (
+        send(keeper, image=data),
+        get(keeper, f"/image/{batch.records[0].pixel_hash.hex()}").decode(),
+    ):
+        assert found(page, "regenerated") == ["same-with-more"]
+
+
 def test_busy_node_still_gives_the_command(keeper, tmp_path, monkeypatch):
     register(keeper, tmp_path / "batch", 1)
     monkeypatch.setattr(thumbnails, "PORTRAITS_WAITING_MAX", 0)

@@ -132,6 +132,7 @@ async def showing(served: Served, batch: Published, *others: Statement, text: st
         "root": [part.header.batch.records_root.hex()],
         "role": ["submitter"],
         "manifestId": ["none"],
+        "text": ["user-17"],
     }
     table = [(route.method, route.path) for route in ROUTES if route.path != "/v1/events"]
     table += [row[:2] for row in (*pages.PAGES, *gallery_pages.PAGES, *detect_page.PAGES)]
@@ -155,6 +156,10 @@ async def showing(served: Served, batch: Published, *others: Statement, text: st
     form = aiohttp.FormData()
     form.add_field("image", picture.data, filename="a.png")
     form.add_field("proof", proof, filename="a.fcproof")
+    await ask("POST /detect", "POST", "/detect", data=form)
+    form = aiohttp.FormData()
+    proof = (await answer(served, "GET", f"/v1/batches/{part.id.hex()}/batch.fcproof"))[1]
+    form.add_field("proof", proof, filename="batch.fcproof")
     await ask("POST /detect", "POST", "/detect", data=form)
     return found
 
