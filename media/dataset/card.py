@@ -50,8 +50,8 @@ INSTALL_COMMAND: Final = "python -m pip install ./WHEEL_OR_FOLDER"
 LOAD_LINES: Final = (
     "import datasets",
     "",
-    'faces = datasets.load_dataset("FOLDER", split="train")',
-    "print(faces[0])",
+    'data = datasets.load_dataset("FOLDER", split="train")',
+    "print(data[0])",
 )
 PORTRAITS_TERMS: Final = (
     "CC BY 4.0: commercial use is allowed, with credit to FairFace (Kärkkäinen and Joo 2021)"
