@@ -61,7 +61,7 @@ async def check_portrait(
         return Regenerated.NOT_TRIED
     if pixels is None or shown_pixels != portrait.record.pixel_hash:
         return Regenerated.OTHER
-    if data is not None and await context.reader.run(lambda: find_further_data(data)):
+    if data is not None and await context.reader.run(lambda: find_further_data(data) is not None):
         return Regenerated.SAME_WITH_MORE
     return Regenerated.SAME
 

@@ -14,7 +14,9 @@ _PLAIN: Final = str.maketrans(
     {
         # Unicode does not split these letters into a base and an accent.
         **dict(zip("øłđðħŧıґ", "olddhtiг", strict=True)),
-        "æ": "ae", "œ": "oe", "þ": "th",
+        "æ": "ae",
+        "œ": "oe",
+        "þ": "th",
         **dict.fromkeys("‘’‚ʼ`", "'"),
         **dict.fromkeys("“”„", '"'),
         **dict.fromkeys("‐‒–—−", "-"),
