@@ -24,12 +24,14 @@ from .base.route_types import Access, Handler, Query, Route
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
 from .handlers import c2pa_manifest_search as bindings
+from .handlers import faces
 from .handlers import mark_and_register_upload as marked
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
 from .handlers import read_handlers as read
 from .handlers import register_images as images
 from .handlers import write_handlers as write
+from .handlers.batch_downloads import get_batch_proof, get_batch_table, get_batch_zip
 from .handlers.bulk_downloads import post_download_objects
 from .handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from .handlers.detection import post_detect
@@ -144,7 +146,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="q",
-                about="words that must all be in the title, or in the name of the model or author",
+                about="words that must all be in the title, or in the name of the model or author, ignoring accents",
                 pattern=f"^.{{0,{SEARCH_CHARACTERS_MAX}}}$",
             ),
             Query(name="before", about="`next_before` of the previous page", maximum=2**63 - 1),
@@ -181,6 +183,15 @@ ROUTES: Final[tuple[Route, ...]] = (
         errors=(404,),
     ),
     _get(
+        faces.PATH,
+        faces.get_face,
+        "The image of a published batch that a text chooses, the same on every node",
+        query=faces.PARAMETERS,
+        answers=("image/*",),
+        headers=faces.HEADERS,
+        errors=(404,),
+    ),
+    _get(
         "/v1/batches/{id}/parts",
         registry.get_batch_parts,
         "The ids of all parts of a batch in order, by the id of a part or of the group",
@@ -190,6 +201,27 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/batches/{id}/withdrawals",
         registry.get_batch_withdrawals,
         "The indices of a batch's withdrawn and erased images",
+        errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/dataset.zip",
+        get_batch_zip,
+        "A published batch as a zip, with the files that `facechain fetch` writes",
+        answers=("application/zip",),
+        errors=(403, 404, 410),
+    ),
+    _get(
+        "/v1/batches/{id}/metadata.jsonl",
+        get_batch_table,
+        "The table of labels in a published batch's zip",
+        answers=("application/jsonl",),
+        errors=(403, 404, 410),
+    ),
+    _get(
+        "/v1/batches/{id}/batch.fcproof",
+        get_batch_proof,
+        "The proof file of a whole batch",
+        answers=(OCTETS,),
         errors=(404,),
     ),
     _get(
