@@ -43,6 +43,7 @@ WITHIN_CLUSTERS: Final = "within clusters"
 CURVE_POINTS: Final = 4
 """How often that version and the first are measured during a run, to compare how fast they converge."""
 ROW_FILE = "row.json"
+CLUSTERS_FILE = "clusters.json"
 CURVE_FILE = "curve.json"
 RENDER_SEED = bytes(32)
 
@@ -134,7 +135,9 @@ def run_trainings(
     Each generator is scored by the Fréchet distance between its faces and real faces that it was not trained
     on. Finished runs in the folder `out` that have the same settings are reused.
     """
-    _, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
+    training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
+    if options.within_clusters:
+        ClusteringOptions(clusters=options.clusters).check_count(len(training))
     unseen = network.features(held_out.images).pooled
 
     def measure(generator: Path) -> float:
@@ -160,7 +163,7 @@ def run_trainings(
                 )
             )
             if options.within_clusters and not overrides:
-                curves.append(_curve(folder, measure))
+                curves.append(_curve(folder, measure, points=min(CURVE_POINTS, config.steps)))
         rows.append(
             TrainingRow(
                 variant=variant,
@@ -234,13 +237,11 @@ def _train_once(
     path = folder / ROW_FILE
     budget = {"config": json.loads(to_json(config)), "count": options.count, "data": faces.digest}
     if within_clusters:
-        budget["clusters"] = options.clusters
+        _record_clusters(folder, options.clusters)
     if path.is_file():
         row = json.loads(path.read_text())
         if row.pop("budget") != budget:
-            raise ConfigError(
-                f"{folder} contains a training run with another budget", hint="choose another --out"
-            )
+            raise _other_budget(folder)
         return dict(row)
     run = TrainingRun(
         folder,
@@ -262,11 +263,30 @@ def _train_once(
     return found
 
 
-def _curve(folder: Path, measure: Callable[[Path], float]) -> dict[str, float]:
+def _record_clusters(folder: Path, clusters: int) -> None:
+    """Record the number of clusters before a run begins, since its configuration does not have it."""
+    path, content = folder / CLUSTERS_FILE, canonical_json({"clusters": clusters})
+    if not path.is_file():
+        folder.mkdir(parents=True, exist_ok=True)
+        write_atomically(path, lambda target: target.write_bytes(content))
+    elif path.read_bytes() != content:
+        raise _other_budget(folder)
+
+
+def _other_budget(folder: Path) -> ConfigError:
+    return ConfigError(f"{folder} contains a training run with another budget", hint="choose another --out")
+
+
+def _curve(folder: Path, measure: Callable[[Path], float], *, points: int) -> dict[str, float]:
     """Return the distance at each checkpoint of a finished run, by the number of images seen."""
     path = folder / CURVE_FILE
     if not path.is_file():
         generators = sorted((folder / CHECKPOINTS).glob(f"*/{GENERATOR_FILE}"))
+        if len(generators) < points:
+            raise ConfigError(
+                f"{folder} was trained without --within-clusters, and kept too few checkpoints for a comparison",
+                hint="choose another --out",
+            )
         curve = {str(int(generator.parent.name)): round(measure(generator), 3) for generator in generators}
         write_atomically(path, lambda target: target.write_bytes(canonical_json(curve)))
     return dict(sorted(json.loads(path.read_text()).items(), key=lambda point: int(point[0])))

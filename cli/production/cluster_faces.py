@@ -63,10 +63,10 @@ def cluster(
     from ...gan.clusters.files import write_clustering, write_umap
     from ...gan.clusters.stage_record import clustering_record
     from ...gan.clusters.stored_images import open_stored_images
+    from ...gan.faces.copy_details import is_framed_as_portrait
     from ...gan.model.latents import parse_seed
     from ...gan.provenance_records import extend, read_stages, write_stages
     from ...media.dataset.layout import STAGE_FILE
-    from ...media.portraits.options import SAMPLINGS
 
     with progress_bar(None, "decode") as advance:
         stored = open_stored_images(images, advance=advance)
@@ -74,7 +74,7 @@ def cluster(
     if faces.census.found:
         report_ingest_statistics(faces.source, faces.census)
     before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
-    if any(dict(stage.details).get("sampling") in SAMPLINGS.values() for stage in before):
+    if any(is_framed_as_portrait(dict(stage.details)) for stage in before):
         clustering = clustering.for_portraits()
     options = fit_default_clusters(replace(clustering, components=components), len(faces))
     with progress_bar(len(faces), "cluster") as advance:

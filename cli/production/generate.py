@@ -59,8 +59,8 @@ def generate(
 ) -> None:
     """Generate synthetic faces as PNG files.
 
-    On the same machine, the same generator, seed, options and index always give the same file, so a run can be
-    repeated into its own folder. The faces are not filtered, so use `produce` for images that you will publish.
+    On the same machine, the same generator, seed, options and index always give the same file. So with --seed, a run
+    can be repeated into its own folder. The faces are not filtered, so use `produce` for images that you will publish.
     """
     from ...gan.batch.generate_folder import generate_folder
     from ...gan.faces.generation import Renderer

@@ -34,7 +34,7 @@ def generate_folder(
     stages = generation_only(model_stages, written=written, loaded=loaded, renderer=renderer, copies=copies)
     terms = ImageTerms.of(stages)
     write_stages(out, stages)
-    record_hashes(out, has_table=renderer.portraits is not None, terms=terms)
+    record_hashes(out, has_table=renderer.portraits is not None)
     if terms is not None:
         write_terms(out, terms)
     return written, terms

@@ -20,6 +20,7 @@ from ..clusters.stage_record import clustering_record as clustering_record  # no
 from ..clusters.stage_record import histogram as histogram  # noqa: PLC0414 - same
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..errors import ConfigError
+from ..faces.copy_details import details_of_copies
 from ..faces.generation import (
     DEFAULT_MICRO_BATCH,
     AnyGenerator,
@@ -183,17 +184,10 @@ def generation_only(
     device: Device | None = None,  # noqa: ARG001 - released; the renderer knows what computed
     copies: CopyOptions = UNCHANGED,
 ) -> tuple[StageRecord, ...]:
-    """Return the provenance records of images that were only generated, and neither filtered nor clustered.
-
-    The record of copies has no `sampling`, so that no release takes them for portraits or tries to regenerate them.
-    """
+    """Return the provenance records of images that were only generated, and neither filtered nor clustered."""
     facts = _rendering_facts(loaded, renderer.seed, renderer.micro_batch, renderer.portraits, renderer.facts)
     facts |= {"count": written.count, "first_index": written.first}
-    if copies.changes(loaded.width, loaded.height):
-        width, height = copies.shape(loaded.width, loaded.height)
-        facts["copy"] = f"{width}x{height} with a border" if copies.border else f"{width}x{height}"
-        if "sampling" in facts:
-            facts["sampling_of_original"] = facts.pop("sampling")
+    facts = details_of_copies(facts, copies, width=loaded.width, height=loaded.height)
     name, model = f"{written.count} images", find_label(model_stages, StageType.TRAINING)
     record = make_record(StageType.GENERATION, name, facts, source=model, artifact=written.manifest_digest)
     return extend(model_stages, record)

@@ -19,6 +19,7 @@ from PIL import Image
 from ..data.datasets import FaceSet, Pixels, people_of
 from ..data.decode_image import fit
 from ..recognition.face_reader import FaceReader
+from ..recognition.input_forms import INPUT_FORMS
 from ..recognition.real_people import Progress, RealPeople, Share, embed_files
 from ..recognition.recognizer_trial import try_recognizer
 from ..recognition.similarity import (
@@ -150,6 +151,8 @@ class RecognizerFilter:
         trial = try_recognizer(reader, path, faces)
         self.reader = replace(reader, window=reader.window & trial.window)
         both = reference_digest(*split) + reader.recognizer.digest
+        if reader.recognizer.form not in INPUT_FORMS[:2]:  # stopped runs have digests without these two
+            both += str(reader.recognizer.form)
         self.reference_digest = hashlib.sha256(both.encode()).hexdigest()
         """A hash by which two processes can tell that they have the same faces and recogniser. It is never published."""
         vectors, has_face = embed_files(self.reader, path, faces, on_progress)

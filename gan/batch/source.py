@@ -15,6 +15,7 @@ from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, STAGE_FILE
 from ...media.marks.generator_model import Model
 from ..errors import ConfigError, ProducerError
+from ..faces.copy_details import is_framed_as_portrait
 from ..faces.generation import AnyGenerator, draws_portraits
 from ..faces.load_generator import find_built_in
 from ..faces.training_framing import training_crop, training_digest
@@ -114,5 +115,7 @@ def _holds_portraits(images: Path) -> bool:
     """Return whether `generate` or `produce` filled this folder from a portrait generator."""
     for path in (images / STAGE_FILE, images.parent / BATCH_FILE):
         with suppress(ProducerError, KeyError, TypeError, ValueError):
-            return bool(read_batch_file(path).details("sampling"))
+            return any(
+                is_framed_as_portrait(dict(stage["details"])) for stage in read_batch_file(path).stages
+            )
     return False

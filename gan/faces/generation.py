@@ -268,6 +268,11 @@ def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
     return canonical_json({"format": MANIFEST_FORMAT, "objects": entries})
 
 
+def _delete(paths: Sequence[Path]) -> None:
+    for path in paths:
+        path.unlink(missing_ok=True)
+
+
 def write_images(
     renderer: Renderer,
     out: Path,
@@ -302,13 +307,14 @@ def write_images(
         if (data := kept_image(out / image_name(index), pixels)) is not None:
             described[index] = describe_object(data)
             on_image()
-    for path in leftovers:
-        path.unlink()
+    if not present:  # they describe other images; beside kept ones they stay until the new ones are complete
+        _delete(leftovers)
     for index, pixels in generated([index for index in indices if index not in described]):
         data = encode_png(pixels)
         (out / image_name(index)).write_bytes(data)
         described[index] = describe_object(data)
         on_image()
+    _delete(leftovers)
     objects = [described[index] for index in indices]
     manifest = manifest_bytes(objects)
     write_atomically(out / MANIFEST_FILE, lambda path: path.write_bytes(manifest))

@@ -22,8 +22,10 @@ class ImageTerms:
     def of(cls, stages: Sequence[StageRecord]) -> Self | None:
         """Return the terms of the images that have these records, or None if the records leave them open."""
         terms = recorded_terms(stages)
-        if terms is None:
-            return None
+        return None if terms is None else cls.with_credits(terms)
+
+    @classmethod
+    def with_credits(cls, terms: str) -> Self:
         known = {PORTRAITS_TERMS: FAIRFACE_CREDIT, CELEBA_TERMS: CELEBA_CREDIT}
         return cls(terms=terms, credits=tuple(credit for part, credit in known.items() if part in terms))
 
@@ -37,3 +39,9 @@ class ImageTerms:
             *(f"Credit: {credit}" for credit in self.credits),
         ]
         return "\n\n".join(parts) + "\n"
+
+
+def is_own_text(text: str) -> bool:
+    """Return whether a text is what `ImageTerms.text` gives for some terms, so that a user has not edited it."""
+    stated = (line.strip() for line in text.splitlines() if line.startswith(" "))
+    return text == ImageTerms.with_credits(next(stated, "")).text()

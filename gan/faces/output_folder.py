@@ -1,8 +1,8 @@
 """Prepares the folder into which `facechain generate` writes, without overwriting anything of the user's.
 
 A script may repeat its command, or move the images away and generate others into the same folder. The manifest, the
-table, the terms and the stage file of the earlier run are then replaced, unless the user has changed them. `stage.json` records their hashes for
-that purpose. Files without such a record, as earlier releases left them, are recognised by their exact layout.
+table, the terms and the stage file of the earlier run are then replaced, unless the user has changed them. `stage.json` records the hashes of all but
+the terms for that purpose. Files without such a record, as earlier releases left them, are recognised by their exact layout.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from ..data.datasets import Pixels
 from ..errors import ConfigError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import FORMAT as STAGES_FORMAT
-from .image_terms import ImageTerms
+from .image_terms import ImageTerms, is_own_text
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 HASHES_FIELD: Final = "written_sha256"
@@ -103,14 +103,12 @@ def write_terms(out: Path, terms: ImageTerms) -> None:
         write_file(out / TERMS_FILE, terms.text().encode())
 
 
-def record_hashes(out: Path, *, has_table: bool, terms: ImageTerms | None = None) -> None:
+def record_hashes(out: Path, *, has_table: bool) -> None:
     """Add to `stage.json` the hashes by which a later run knows that the user has changed nothing."""
     content = json.loads((out / STAGE_FILE).read_bytes())
     hashes = {"stages": _hash_of_stages(content)}
     if has_table:
         hashes[METADATA_FILE] = _hash_of_file(out / METADATA_FILE)
-    if terms is not None:
-        hashes[TERMS_FILE] = hashlib.sha256(terms.text().encode()).hexdigest()
     write_file(out / STAGE_FILE, canonical_json({**content, HASHES_FIELD: hashes}))
 
 
@@ -149,8 +147,8 @@ def _is_manifest(path: Path, stages: Mapping[str, Any]) -> bool:
     return data == canonical_json({"format": MANIFEST_FORMAT, "objects": content["objects"]})
 
 
-def _is_terms_file(path: Path, stages: Mapping[str, Any]) -> bool:
-    return bool(stages[HASHES_FIELD][TERMS_FILE] == _hash_of_file(path))
+def _is_terms_file(path: Path, _stages: Mapping[str, Any]) -> bool:
+    return is_own_text(path.read_bytes().decode())
 
 
 def _is_table(path: Path, stages: Mapping[str, Any]) -> bool:

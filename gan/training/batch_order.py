@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from functools import lru_cache
 
@@ -22,7 +21,7 @@ def batch_indices(step: int, *, images: int, batch: int, seed_of: Callable[[int]
 class ClusterBatches:
     """An order of batches in which each batch has the images of one cluster.
 
-    An epoch shows every image. A cluster's last batch is filled up with images that the epoch has shown already.
+    A cluster gets batches in proportion to its size, so every image is as likely to be shown as without clusters.
 
     Args:
         clusters: the cluster of each image.
@@ -33,14 +32,15 @@ class ClusterBatches:
 
     def __call__(self, step: int, *, batch: int, seed_of: Callable[[int], int]) -> NDArray[np.int64]:
         """Return the indices of the images that a step uses. The arguments are those of `batch_indices`."""
-        counts = [math.ceil(len(members) / batch) for members in self._members]
-        epoch, position = divmod(step, sum(counts))
+        images = sum(map(len, self._members))
+        epoch, position = divmod(step, images // batch)
         draw = np.random.Generator(np.random.Philox(seed_of(epoch)))
-        batches = [
-            np.resize(draw.permutation(members), (count, batch))
-            for members, count in zip(self._members, counts, strict=True)
-        ]
-        return np.asarray(np.concatenate(batches)[draw.permutation(sum(counts))[position]])
+        members = [draw.permutation(cluster) for cluster in self._members]
+        # The clusters lie end to end in a ring, and a batch starts at every `batch`-th place after a random one.
+        place = (draw.integers(images) + batch * draw.permutation(images // batch)[position]) % images
+        ends = np.cumsum([len(cluster) for cluster in members])
+        number = int(np.searchsorted(ends, place, side="right"))
+        return np.take(members[number], place - ends[number] + np.arange(batch), mode="wrap")
 
 
 @lru_cache(maxsize=1)

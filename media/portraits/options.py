@@ -18,7 +18,7 @@ ATTRIBUTES: Final[dict[str, dict[str, float]]] = {
 }
 """The attributes in the order of their columns. Each maps the names of its values to the numbers in a code.
 
-`skin` is the lightness of the skin in the image, which only the variety `studio` keeps apart from the light.
+`skin` is the lightness of the skin in the image. Except in the variety `studio`, that depends much on the lighting.
 `yaw` is the side of the image towards which the face is turned.
 """
 PERSON_ATTRIBUTES: Final = ("age", "sex", "skin")

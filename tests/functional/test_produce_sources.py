@@ -89,6 +89,20 @@ def test_the_built_in_portraits_need_only_the_image_and_the_chain(capsys):
     assert (code, "this generator is built in" in said) == (3, True)
 
 
+def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
+    options = ("--variety", "studio", "--with", "age=adult", "--count", "2", "--seed", "s")
+    output(capsys, *produce(*options))
+    assert stage("generation")["with"] == "age=20-29,30-49,50-69,70+"
+    assert output(capsys, "audit", "batch/images/00000001.png", "--regenerate")["exact"]
+    output(capsys, "generate", *options, "--border", "--size", "128", "--out", "copies")
+    assert run(["submit", "--batch", "copies", "--key", "sam", "--wait", "1"]) == 0
+    assert "LICENSE" not in capsys.readouterr().err
+    assert run(["audit", "copies/00000001.png"]) == 0
+    assert "Not proven: the image's registration names no seed" in report(capsys)
+    _, said = failure(capsys, "audit", "copies/00000001.png", "--regenerate", "--seed", "s")
+    assert "the image's registration names no seed" in said
+
+
 def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(keeper, capsys):
     write_generator(Path("style.onnx"), side=256)
     terms = "research only, see <b>[x](y)</b>"

@@ -66,14 +66,13 @@ def test_a_folder_of_another_budget_is_not_mixed_in(
         study.run_trainings(TINY, FACES, network, tmp_path, options=other, device=cpu)
 
 
-def test_each_batch_comes_from_one_cluster_and_an_epoch_shows_every_image():
-    clusters = np.random.default_rng(0).permutation(np.repeat([0, 2, 5], [9, 2, 8]))
+def test_each_batch_comes_from_one_cluster_and_all_images_are_equally_likely():
+    clusters = np.random.default_rng(0).permutation(np.repeat([0, 2, 5], [10, 1, 8]))
     order = ClusterBatches(clusters)
-    first, second = ([order(step, batch=4, seed_of=int) for step in range(at, at + 6)] for at in (0, 6))
-    for epoch in (first, second):
-        assert [(len(batch), len(set(clusters[batch]))) for batch in epoch] == [(4, 1)] * 6
-        assert set(np.concatenate(epoch)) == set(range(19))
-    assert not np.array_equal(first, second)
+    batches = np.stack([order(step, batch=4, seed_of=int) for step in range(2000)])
+    assert (clusters[batches] == clusters[batches[:, :1]]).all()
+    assert all(len(set(batch)) == 4 for batch in batches if clusters[batch[0]] != 2)
+    assert np.bincount(batches.ravel()) == pytest.approx(np.full(19, batches.size / 19), rel=0.2)
 
 
 def test_training_within_clusters_is_a_further_variant_with_curves(tmp_path, cpu, monkeypatch):
@@ -90,3 +89,17 @@ def test_training_within_clusters_is_a_further_variant_with_curves(tmp_path, cpu
         assert row.curves[0][str(2 * TINY.batch)] == round(row.distances[0], 3)
     with pytest.raises(ConfigError, match="another budget"):
         study.run_trainings(TINY, FACES, network, tmp_path, options=replace(options, clusters=3), device=cpu)
+    (tmp_path / "within-clusters-0/row.json").unlink()
+    with pytest.raises(ConfigError, match="another budget"):
+        study.run_trainings(TINY, FACES, network, tmp_path, options=replace(options, clusters=3), device=cpu)
+
+
+def test_a_run_without_curves_is_not_compared_with_training_within_clusters(tmp_path, cpu, monkeypatch):
+    monkeypatch.setattr(study, "VARIANTS", {"as printed": ()})
+    network = open_network("efficientnet-lite0")
+    options = study.AblationOptions(images=2 * TINY.batch, seeds=1, count=5, clusters=2, holdout_share=0.4)
+    study.run_trainings(TINY, FACES, network, tmp_path, options=options, device=cpu)
+    with pytest.raises(ConfigError, match="kept too few checkpoints"):
+        study.run_trainings(
+            TINY, FACES, network, tmp_path, options=replace(options, within_clusters=True), device=cpu
+        )

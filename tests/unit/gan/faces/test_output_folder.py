@@ -9,7 +9,13 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.gan import Portraits
+from facechain.gan.faces.copy_details import is_framed_as_portrait
+from facechain.gan.faces.generation import Renderer, write_images
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.model.latents import parse_seed
+from facechain.media.portraits.options import PortraitOptions
 from support.commands import failure, output
+from support.onnx_generators import write_generator
 
 COMMAND = (
     "generate",
@@ -56,12 +62,40 @@ def test_terms_that_the_user_has_edited_are_kept(capsys):
     assert TERMS.read_text() == "mine"
 
 
+def test_the_terms_of_earlier_images_do_not_stay_beside_those_of_another_generator(capsys):
+    output(capsys, *COMMAND)
+    for name in files().keys() - {TERMS.name}:
+        Path("faces", name).unlink()
+    output(capsys, "generate", "--generator", str(write_generator(Path("g.onnx"))), *COMMAND[5:])
+    assert not TERMS.exists()
+
+
+def test_a_stopped_extension_leaves_the_records_of_the_earlier_images(capsys):
+    output(capsys, *COMMAND)
+    before = files()
+    loaded, _ = open_any_generator("portraits")
+    renderer = Renderer(
+        loaded, seed=parse_seed("ci"), device="cpu", portraits=PortraitOptions(variety="studio")
+    )
+    stop_at_the_third = iter(range(2)).__next__
+    with pytest.raises(StopIteration):
+        write_images(renderer, Path("faces"), count=4, on_image=stop_at_the_third)
+    assert before.items() < files().items()
+
+
+def test_scaled_copies_are_framed_as_portraits(capsys):
+    output(capsys, *COMMAND, "--size", "64")
+    assert is_framed_as_portrait(generation_details())
+    assert "sampling" not in generation_details()
+
+
 def test_copies_equal_those_of_the_class_and_are_not_recorded_as_portraits(capsys):
     output(capsys, *COMMAND, "--border", "--size", "96")
     image, _ = Portraits("ci", count=2, variety="studio", border=True, size=96)[1]
     with Image.open(SECOND) as written:
         assert (written.size, np.array_equal(written, image)) == ((96, 96), True)
     assert generation_details()["copy"] == "96x96 with a border"
+    assert not is_framed_as_portrait(generation_details())
     assert "sampling" not in generation_details()
 
 
