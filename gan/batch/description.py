@@ -1,6 +1,6 @@
-"""The one value that describes a batch, and from which its renderer and release filter are opened.
+"""Defines the description of a batch, from which its renderer and its release filter are opened.
 
-It has paths, hashes and options, and no images or weights. It is saved as JSON with an unfinished run, and goes
+It has paths, hashes and options, and no images or weights. It is saved as JSON with an unfinished run, and is sent
 to Ray's workers in the same form. Its fields have no defaults, so that a forgotten one is an error.
 """
 

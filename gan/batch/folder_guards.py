@@ -1,7 +1,7 @@
-"""Keeps out of `produce --images` what `submit` and `mark` would not publish as wholly AI-generated.
+"""Makes `produce --images` refuse images that are not wholly AI-generated, as `submit` and `mark` would.
 
-A batch keeps only the pixels of its sources. What their folders and metadata say must therefore be heeded here, since
-no later step can see it.
+These are anonymised photographs, and images whose manifest or XMP states another origin. The check must happen here,
+because a batch keeps only the pixels, and later steps no longer see the source's folder or metadata.
 """
 
 from __future__ import annotations

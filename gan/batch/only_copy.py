@@ -1,7 +1,8 @@
-"""Says what is lost if a public batch that no node stores is deleted.
+"""Determines which contents of a public batch cannot be regenerated, so that deleting its folder could lose them.
 
-Anyone can regenerate the built-in portraits from the chain, with the same pixels on every machine. That holds for no
-other generator, and neither for signatures nor for labels.
+Anyone can regenerate the built-in portraits from the chain, with the same pixels on every machine. That is not true
+of other generators, of Content Credentials or of published labels. `produce` therefore refuses `--keep` together with
+`--no-objects` for such batches.
 
 Whether a batch may be deleted also depends on what was delivered, so `node.client.submitting.deletion` decides that.
 """

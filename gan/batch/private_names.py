@@ -1,4 +1,7 @@
-"""Saves for its author what the table of a private batch omits: the names of its files and people, and some labels."""
+"""Saves the complete table of a private batch in the author's data directory.
+
+The batch's own table omits the names of files and people, and some labels (see `folder_labels`).
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Reject generated images that the user's own face recogniser takes for a real person, and copies of a photograph.
+"""Reject generated images that the user's face recogniser matches with a real person, and copies of a photograph.
 
-A recogniser misses a copy that is noisy or has no detectable face. So the pixels are compared too, at a threshold
-so high that only copies reach it. `facechain privacy-report` checks a finished set by the same rule.
+The recogniser compares the largest face of each image, in the region that both sets of images show. It misses a copy
+that is noisy or has no detectable face. So the pixels are compared too, at a threshold so high that only copies reach
+it. `facechain privacy-report` checks a finished set by the same rule.
 """
 
 from __future__ import annotations

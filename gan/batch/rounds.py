@@ -1,11 +1,13 @@
-"""The producer node, which makes and delivers one batch after the other (`facechain produce --every`).
+"""Produces and delivers batches in a loop, for `facechain produce --every`.
 
     OUT/batch-000001/    the batch folder of each round
     OUT/rounds.json      how many rounds were delivered, and the generator of the latest run
 
-A round is made, delivered and then counted, and the next begins only after that. So at most one batch waits for a
-node. Each step can be repeated: generating continues where it stopped, a written folder is not made again, and a
-node is not sent what it has. A kill and a passing failure are therefore handled alike, by repeating the step.
+A round generates a batch, delivers it to a node and then counts it. The next round begins only after that, so at most
+one batch waits for a node. The count includes earlier runs in the same folder.
+
+Each step is idempotent: generating continues where it stopped, a complete folder is not written again, and a node is
+not sent what it already has. After a kill or a temporary failure, the step is simply repeated.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
-"""Keeps the seeds of private batches in the author's data directory, and notes which people each seed has given.
+"""Stores the seeds of private batches in the author's data directory, and records which people each seed has generated.
 
-Files are named by the seed's commitment, which the batch's generation stage and the chain show:
+A public batch reveals its seed, and with it every private batch of that seed. `producer` reads these records to
+prevent that. It lets a public batch reuse a private seed only if the batch contains all people of the private ones,
+so that an author can try a batch in private and then publish it.
+
+Files are named by the seed's commitment, which is also in the batch's generation stage and on the chain:
 
     COMMITMENT.seed     the seed of a private batch, in hex
     COMMITMENT.used     a line of JSON for each batch that was generated from the seed

@@ -1,11 +1,11 @@
-"""The folder `.NAME.unfinished`, from which a stopped run of the batch folder NAME continues.
+"""Manages the folder `.NAME.unfinished`, from which a stopped run of the batch folder NAME continues.
 
     run.json                            the batch's description
     pixels.bin, micro-batches.jsonl     the candidates so far (see `candidate_log`)
     written.json                        the batch's counts, once its folder is complete
 
-The folder exists until the batch has been delivered, and is locked while a process works on it. It never has the
-seed of a private batch.
+The folder exists until the batch has been delivered, and is locked while a process works on it. It never contains the
+seed of a private batch. A continued run keeps its generator and its seed, even if that was random.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Checks a stopped node's image files against their hashes, for `facechain db verify`.
 
-Damaged files are taken out as a running node would do it, so that the next start replaces them.
+It takes damaged files out of the image store, as a running node does, so that the next start replaces them.
 """
 
 from __future__ import annotations
