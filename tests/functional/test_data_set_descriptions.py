@@ -136,7 +136,7 @@ def test_card_says_which_images_datasets_cannot_load_and_keeps_a_column_text():
     assert "What is behind the faces" not in card
 
 
-@pytest.mark.parametrize("variety", dict.fromkeys((*SAMPLINGS, "studio")))
+@pytest.mark.parametrize("variety", SAMPLINGS)
 def test_card_says_what_skin_means_in_its_variety(variety):
     write_metadata(Path(), [{"file_name": "images/0.png"}])
     model = SimpleNamespace(name="portraits", artifact=PORTRAITS_SHA256, details=())
