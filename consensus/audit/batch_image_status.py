@@ -3,8 +3,6 @@
 The same pixels can be in several batches, and their oldest registration decides whether they are withdrawn
 (`combine_registrations.deciding_registration`). Pixels that are withdrawn in this way are withdrawn in every batch.
 The author of a later batch can withdraw the image too, but only from that batch.
-
-Source: ``docs/check.md``, section "Audit".
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from ..data.identities import PeopleRule
 from ..errors import CheckpointError, ConfigError, ProducerError, check_range
 from ..model import portrait_code
 from ..model.latents import latent_batch
-from .onnx_file import OnnxRefused, check_onnx
+from ..model.onnx_file import OnnxRefused, check_onnx
 from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range
 

@@ -33,7 +33,7 @@ class InputForm:
     def apply(self, crop: Pixels) -> Floats:
         """Convert an RGB image (H, W, 3) to this form."""
         divisor, shift = (np.array(numbers, np.float32) for numbers in RANGES[self.values])
-        scaled: Floats = crop / divisor - shift
+        scaled = np.asarray(crop / divisor - shift, dtype=np.float32)
         return scaled[..., ::-1] if self.is_bgr else scaled
 
 

@@ -21,7 +21,7 @@ from ...media.anonymization.crop_geometry_and_attributes import Floats
 from ...media.onnx_network import OnnxNetwork
 from ..data.datasets import Pixels
 from ..errors import ConfigError
-from ..faces.onnx_file import OnnxRefused, weight_files
+from ..model.onnx_file import OnnxRefused, weight_files
 from .input_forms import InputForm
 from .similarity import unit_rows
 

@@ -3,6 +3,9 @@
 Only the built-in generator runs, and its result counts only if it has the record's pixel hash. No block's validity
 depends on it. The pixels are never served as the registered file, whose bytes may differ. The classes are
 thread-safe. Calls block, so make them in an executor.
+
+A withdrawn, erased or hidden face is never regenerated. Nor is one of a batch that is still in the mempool, or in a
+pruned block.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The count compares the chain with the folders, so it also notices files that were deleted behind the node's
 back. It is repeated after a change, and rests in proportion to its cost, so on a long chain it lags behind.
+
+Vanished uploads are fetched from peers and kept as uploads again, even if the node caches no other images. Public
+portraits count as missing only on the node to which they were uploaded.
 """
 
 from __future__ import annotations
