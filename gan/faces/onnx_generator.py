@@ -19,6 +19,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ...media.formats.onnx_file import OnnxRefused, check_onnx
 from ...media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
 from ...media.system.gpus import is_gpu_expected
 from ...media.system.resources import resident_bytes
@@ -27,7 +28,6 @@ from ..data.identities import PeopleRule
 from ..errors import CheckpointError, ConfigError, ProducerError, check_range
 from ..model import portrait_code
 from ..model.latents import latent_batch
-from ..model.onnx_file import OnnxRefused, check_onnx
 from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range
 

@@ -18,10 +18,10 @@ import numpy as np
 
 from ...media.anonymization.alignment import Array, Placement
 from ...media.anonymization.crop_geometry_and_attributes import Floats
+from ...media.formats.onnx_file import OnnxRefused, weight_files
 from ...media.onnx_network import OnnxNetwork
 from ..data.datasets import Pixels
 from ..errors import ConfigError
-from ..model.onnx_file import OnnxRefused, weight_files
 from .input_forms import InputForm
 from .similarity import unit_rows
 

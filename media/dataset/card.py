@@ -32,7 +32,6 @@ from .croissant import (
     with_publication,
 )
 from .layout import CARD_FILE, CROISSANT_FILE, IMAGES, METADATA_FILE, PROOF_FILE
-from .link import parse_link
 from .people import PERSON, PERSON_ID
 from .registration_file import FolderRegistration
 from .table import FILE_NAME, read_text
@@ -244,7 +243,7 @@ def with_registration(
     `is_provable` says that any auditor can generate the images again.
     """
     batch, network, link = registration.batch.hex(), registration.network_id.hex(), registration.link
-    node = "URL_OF_A_NODE" if link is None or version == 1 else shlex.quote(parse_link(link).node)
+    node = "URL_OF_A_NODE" if link is None or version == 1 else shlex.quote(link.rpartition("/statement/")[0])
     options = f"--api {node} --trust-network {network}"
     regenerate = " --regenerate" if is_provable and version > 1 else ""
     paragraphs = [

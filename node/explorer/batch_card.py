@@ -28,6 +28,7 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hidden_by_operator, hides_card
 from ..api.handlers.batch_downloads import why_no_download, zip_name
 from ..api.handlers.server_config_and_context import ApiContext
+from ..api.views.batch_proof import linked_parts
 from ..image_store.label_status import is_any_withdrawn
 from ..image_store.s3_bucket import StorageUnavailable
 from ..proofs.key_names import names_of
@@ -46,7 +47,8 @@ def card_view(
     link: BatchLink,
 ) -> dict[str, Any]:
     """Return the template values for a published batch. `data` is the result of `data_set_view`."""
-    parts, header = [bytes.fromhex(part) for part in data["parts"]], data["header"]
+    # Like a download, the card is about all parts, even if the page shows only one of them.
+    parts, header = linked_parts(snapshot, bytes.fromhex(data["parts"][0])), data["header"]
     stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
     generation = next((item for item in stages.values() if item.stage_type is StageType.GENERATION), None)
     is_hidden = hides_card(snapshot, parts, header)
@@ -62,7 +64,9 @@ def card_view(
     refusal, suffixes = _sample_files(snapshot, context, data)
     refusal = Refusal.HIDDEN if is_hidden else refusal
     about = card.DataCard(
-        title=f"{data['images']:,} image{'' if data['images'] == 1 else 's'}",
+        title=f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
+        if data["is_whole"]
+        else "Images",
         images_hash=link.batch,
         model=stages.get(header.model),
         terms=data["terms"],
@@ -122,6 +126,10 @@ def _published_labels(
     is_gone = any(map(chain.erasures_of, parts)) or is_any_withdrawn(chain, (*parts, header.clustering))
     if context.objects is None or is_gone or parts[0] in snapshot.hidden_ids:
         return None
+    if not context.objects.has_labels(parts[0], recorded.digest):
+        return None
+    if (known := summaries.known(recorded)) is not None:
+        return known
     file = context.objects.get_labels(parts[0], recorded.digest)
     return None if file is None else summaries.of(file, recorded)
 

@@ -41,6 +41,10 @@ class LabelSummaries:
         self._kept: dict[bytes, tuple[LabelColumn, ...]] = {}
         self._lock = Lock()
 
+    def known(self, recorded: RecordedFile) -> tuple[LabelColumn, ...] | None:
+        """Return the columns of a file that was summarised before, without waiting for another one."""
+        return self._kept.get(recorded.digest)
+
     def of(self, data: bytes, recorded: RecordedFile) -> tuple[LabelColumn, ...]:
         """Return the columns of a file, which are none if it is unsafe to load."""
         with self._lock:

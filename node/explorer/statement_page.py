@@ -17,7 +17,6 @@ from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.error_responses import not_found
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint
-from ..api.handlers.batch_contents import Refusal
 from ..api.handlers.batch_downloads import REFUSAL_PARAMETER, why_no_download
 from ..api.handlers.data_set_handlers import link_to
 from ..api.handlers.server_config_and_context import ApiContext, context_of
@@ -83,11 +82,14 @@ async def _card(request: web.Request, data: dict[str, Any]) -> dict[str, Any]:
         link_to(request, data["id"]),
     )
     card = await context.reader.view(lambda snapshot: card_view(snapshot, context, summaries, data, link))
-    # The page only estimates, so a refused download says what it found. Only the node knows whether it is still busy.
-    named = request.query.get(REFUSAL_PARAMETER)
-    found = named if named in {Refusal.LACKS_FILES, Refusal.TOO_MANY, Refusal.HIDDEN} else None
-    refusal = card["refusal"] or found or why_no_download(context)
-    return {"card": card, "refusal": refusal, "was_busy": refusal is None and named == Refusal.BUSY}
+    # The page only estimates, so a refused download says what it found. Anybody can put that into a link, so it is
+    # shown as a past event and removes no button.
+    refusal = card["refusal"] or why_no_download(context)
+    return {
+        "card": card,
+        "refusal": refusal,
+        "refused": None if refusal else request.query.get(REFUSAL_PARAMETER),
+    }
 
 
 def _shown_statement(snapshot: ChainSnapshot, statement_id: bytes, pooled: MempoolStatus) -> dict[str, Any]:

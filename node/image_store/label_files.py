@@ -95,6 +95,10 @@ class LabelFiles:
         with self._lock:
             return self._read(batch, digest)
 
+    def has(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether a batch's file is there, without checking its content."""
+        return (self.root / batch.hex() / digest.hex()).is_file()
+
     def _read(self, batch: bytes, digest: bytes) -> bytes | None:
         """Read a file, and note in the list whether it is intact."""
         row, problem = self._listed.labels_of(batch), "damaged"

@@ -1,17 +1,22 @@
 """A node sends a published batch as a zip that equals a fetched folder, within its limits."""
 
+import asyncio
 import html
 import io
+import itertools
 import json
 import re
 import shlex
 import threading
 import zipfile
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
+from functools import partial
 from http.client import IncompleteRead
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
@@ -320,6 +325,45 @@ def test_busy_node_mines_and_answers_and_offers_the_proof(monkeypatch):
         assert zipfile.is_zipfile(io.BytesIO(download.result()))
         unzipped(node, batch.group)
         assert verify_data_set(Path("unpacked"), network=node.genesis.network_id.hex()).is_exact
+
+
+@pytest.mark.parametrize("change", ["model", "withdraw sent", "erase sent", "hide sent", "hide text"])
+def test_download_is_cut_within_an_entry_when_what_it_holds_may_no_longer_be_sent(node, monkeypatch, change):
+    batch = register(node, Path("batch"), 2)
+    upload(node, batch)
+    (part,) = batch.parts
+    with paused_download(node, batch, monkeypatch) as download:
+        {
+            "model": lambda: put(node, Retract(target=batch.model, record=None, reason="wrong")),
+            "withdraw sent": lambda: put(node, Retract(target=part, record=0, reason="wrong")),
+            "erase sent": lambda: put(node, Erasure(batch=part, record=0).payload()),
+            "hide sent": lambda: hide(HIDDEN, batch.records[0].file_hash),
+            "hide text": lambda: hide_statement(HIDDEN, batch.clustering),
+        }[change]()
+    with pytest.raises(IncompleteRead) as cut:
+        download.result()
+    assert any(cut.value.partial.endswith(file.read_bytes()[:-2]) for file in batch.files)
+
+
+def test_a_refusal_in_the_address_is_shown_as_past_and_removes_no_button(node):
+    batch = register(node, Path("batch"), 2)
+    for code in ("hidden", "withdrawn", "%3Cb%3Emade-up"):
+        with urlopen(f"{node.url}/statement/{batch.group.hex()}?download={code}") as answer:
+            text = answer.read().decode()
+        assert ("The last download was refused" in text, "Download the zip" in text) == (True, True)
+        assert "made-up" not in text
+
+
+@pytest.mark.parametrize("places", [1, 2])
+async def test_a_slow_client_is_dropped_only_while_all_places_are_taken(monkeypatch, places):
+    monkeypatch.setattr(batch_downloads, "time", SimpleNamespace(monotonic=itertools.count(step=50).__next__))
+    context = SimpleNamespace(
+        load=SimpleNamespace(downloads=Counter(["dataset.zip"])),
+        config=SimpleNamespace(downloads_at_once=places),
+    )
+    client = batch_downloads._Client(context, SimpleNamespace(write=partial(asyncio.sleep, 0)))
+    with pytest.raises(TimeoutError) if places == 1 else nullcontext():
+        await client.write(bytes(2 * batch_downloads.WRITE_BYTES))
 
 
 def test_download_is_cut_when_an_image_is_withdrawn_meanwhile(node, monkeypatch):

@@ -304,6 +304,10 @@ class ImageFileStore:
         """Return a batch's file of published labels, or None if it is missing or the operator has hidden it."""
         return None if self._hidden.is_hidden_by_operator(digest) else self.files.labels.get(batch, digest)
 
+    def has_labels(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether `get_labels` has a file to read. Unlike that, it does not check the content."""
+        return not self._hidden.is_hidden_by_operator(digest) and self.files.labels.has(batch, digest)
+
     def keep_labels(self, batch: bytes, digest: bytes, data: bytes) -> bool:
         """Store a batch's verified file of labels within the quota. Return False if it was already stored."""
         if self.files.labels.get(batch, digest) is not None:

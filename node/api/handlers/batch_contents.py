@@ -1,7 +1,7 @@
 """Decides what a batch's zip holds, and makes it with the writer that `fetch` uses.
 
-Whether all images can be had is decided before the first byte. If an image turns out to be missing later, or is
-withdrawn or hidden meanwhile, the download fails. Nothing is written to disk.
+Whether all images can be had is decided before the first byte. If an image turns out to be missing later, or anything
+in the download is withdrawn, erased or hidden before its end, it fails. Nothing is written to disk.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from ...image_store.label_status import why_not_kept
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem
 from ..base.image_file_storage import ImageFileStore
+from ..views.batch_listings import withdrawals_view
 from ..views.batch_proof import batch_evidence, linked_parts
 from .server_config_and_context import ApiContext
 
@@ -43,6 +44,10 @@ HEAD_BYTES: Final = 1_024
 _CARD_STAGES: Final = frozenset({StageType.TRAINING, StageType.GENERATION, StageType.CLUSTERING})
 _REGENERATING: Final = Lock()
 """Lets all downloads together keep one core busy, and no more."""
+
+
+END_OF_IMAGES: Final = b""
+"""Stands among a file's pieces where its images or rows end. The sender then calls `check_still_served`."""
 
 
 class Refusal(StrEnum):
@@ -75,6 +80,7 @@ class BatchContents:
                 yield writer.add_image(image, f"{image.stem}.png")
             else:
                 yield writer.add_image(image, image_file_name(image.stem, self._stored(image, HEAD_BYTES)))
+        yield END_OF_IMAGES
 
     def archive(self, link: str) -> Iterator[bytes]:
         """Yield the zip. This blocks, and raises `ApiProblem` if an image cannot be had."""
@@ -85,6 +91,7 @@ class BatchContents:
             name = image_file_name(image.stem, data)
             table.write(writer.add_image(image, name))
             yield archive.add(f"{IMAGES}/{name}", data)
+        yield END_OF_IMAGES
         yield archive.add_deflated(METADATA_FILE, table)
         if labels is not None and self.labels_file is not None:
             yield archive.add(PUBLISHED_LABELS_FILE, self.labels_file)
@@ -92,6 +99,31 @@ class BatchContents:
         for name, data in writer.descriptions().items():
             yield archive.add(name, data)
         yield from archive.finish()
+
+    def check_still_served(self, snapshot: ChainSnapshot, context: ApiContext, *, each_image: bool) -> None:
+        """Raise `ApiProblem` if the node would no longer send this. Without `each_image`, only whole parts count."""
+        parts, header = [part.id for part in self.batch.parts], self.batch.provenance.header
+        if hides_card(snapshot, parts, header):
+            raise _changed()
+        for part in self.batch.parts:
+            reasons = snapshot.revocations().of_batch(part.id, part.provenance.header, measurements=False)
+            if result_of(reasons) is Result.WITHDRAWN and _remaining_files(part):
+                raise _changed()
+        if not each_image:
+            return
+        if self.labels_file is not None and not serves_labels(snapshot, parts, header):
+            raise _changed()
+        for part in self.batch.parts:
+            sent = set(_remaining_files(part)) - self.left_out
+            if not sent:
+                continue
+            if not (part.withdrawn | part.erased).issuperset(
+                withdrawals_view(snapshot, part.id)["withdrawn"]
+            ):
+                raise _changed()
+            states = (snapshot.files.state(snapshot.chain, digest) for digest in sent)
+            if any(state is not FileState.PUBLISHED for state in states) or hidden_by_operator(context, sent):
+                raise _changed()
 
     def _labels(self) -> PublishedLabels | None:
         recorded = ChainLabels(self.batch).published
@@ -233,6 +265,12 @@ def _remaining_files(part: BatchPart) -> list[bytes]:
         return []
     gone = part.withdrawn | part.erased
     return [digest for index, digest in enumerate(part.records.file_hashes()) if index not in gone]
+
+
+def _changed() -> ApiProblem:
+    return ApiProblem(
+        409, "changed", "a part of the download was withdrawn, erased or hidden meanwhile; try again"
+    )
 
 
 def _unavailable(text: str) -> ApiProblem:

@@ -8,19 +8,21 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final
 
 from aiohttp import web
 
 from ....media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
 from ...image_store.s3_bucket import StorageUnavailable
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, try_again
 from ..base.lanes import Lane, in_lane
 from ..base.parameters import path_hash
 from ..views.batch_proof import batch_evidence
-from .batch_contents import Refusal, batch_contents
+from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents
 from .cors import set_sharing_headers
 from .data_set_handlers import link_to
 from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
@@ -33,6 +35,10 @@ STEP_SECONDS: Final = 0.5
 WRITE_BYTES: Final = 2**18
 WRITE_SECONDS: Final = 60.0
 """A client that takes longer for `WRITE_BYTES` is dropped, so that it cannot keep others from downloading."""
+SLOW_BYTES_PER_SECOND: Final = 2**16
+"""While all places are taken, a client that reads less on average is dropped. Otherwise it could keep its place for days."""
+HELD_BACK_BYTES: Final = 2
+"""This much of each step waits for the next. A cut file so ends within an entry or a line, where every reader notices."""
 NAME_DIGITS: Final = 12
 REFUSAL_PARAMETER: Final = "download"
 """The query parameter that tells a batch's page why a download was refused."""
@@ -53,7 +59,7 @@ async def get_batch_zip(request: web.Request) -> web.StreamResponse:
                 )
                 raise ApiProblem(403, Refusal.TOO_MANY, text, expected=limit, got=count)
             pieces = contents.archive(str(link_to(request, contents.batch.id)))
-            return await _send(request, pieces, zip_name(contents.batch.id), "application/zip")
+            return await _send(request, pieces, zip_name(contents.batch.id), "application/zip", contents)
     except ApiProblem as problem:
         return _to_page(request, batch, problem)
 
@@ -64,7 +70,7 @@ async def get_batch_table(request: web.Request) -> web.StreamResponse:
     try:
         with _running(context, METADATA_FILE):
             contents = await batch_contents(context, batch)
-            return await _send(request, contents.table(), METADATA_FILE, "application/jsonl")
+            return await _send(request, contents.table(), METADATA_FILE, "application/jsonl", contents)
     except ApiProblem as problem:
         return _to_page(request, batch, problem)
 
@@ -124,24 +130,30 @@ def _to_page(request: web.Request, batch: bytes, problem: ApiProblem) -> web.Res
 
 
 async def _send(
-    request: web.Request, pieces: Iterator[bytes], name: str, media_type: str
+    request: web.Request,
+    pieces: Iterator[bytes],
+    name: str,
+    media_type: str,
+    contents: BatchContents | None = None,
 ) -> web.StreamResponse:
     """Stream a file. After its first bytes, a failure drops the connection, which tells the client that it is cut."""
     context = context_of(request)
-    data = await context.reader.transfer(lambda: _next_step(pieces))
+    steps = _checked_steps(context, pieces, contents)
+    data = await anext(steps)
     response = web.StreamResponse(headers=SECURITY_HEADERS)
     response.headers.update(
         {"Content-Type": media_type, "Content-Disposition": f'attachment; filename="{name}"'}
     )
     set_sharing_headers(request, response, context.config)
-    await response.prepare(request)
-    is_whole = False
+    is_whole, client = False, _Client(context, response)
     try:
-        while data and request.method != "HEAD":
-            for start in range(0, len(data), WRITE_BYTES):
-                async with asyncio.timeout(WRITE_SECONDS):
-                    await response.write(data[start : start + WRITE_BYTES])
-            data = await context.reader.transfer(lambda: _next_step(pieces))
+        await response.prepare(request)
+        if request.method != "HEAD":
+            await client.write(data[:-HELD_BACK_BYTES])
+            async for following in steps:
+                data = data[-HELD_BACK_BYTES:] + following
+                await client.write(data[:-HELD_BACK_BYTES])
+            await client.write(data[-HELD_BACK_BYTES:])
         is_whole = True
     except (ConnectionError, TimeoutError):
         _log.debug("the client stopped reading %s", request.path)
@@ -152,15 +164,51 @@ async def _send(
     finally:
         if not is_whole and request.transport is not None:
             request.transport.abort()
+        await steps.aclose()
     return response
 
 
-def _next_step(pieces: Iterator[bytes]) -> bytes:
-    """Return the next pieces of a file, or nothing at its end."""
+class _Client:
+    """Writes to a client, and raises `TimeoutError` if it reads so slowly that it keeps others from downloading."""
+
+    def __init__(self, context: ApiContext, response: web.StreamResponse) -> None:
+        self._context, self._response = context, response
+        self._sent_bytes, self._waited_seconds = 0, 0.0
+
+    async def write(self, data: bytes) -> None:
+        for start in range(0, len(data), WRITE_BYTES):
+            piece, began = data[start : start + WRITE_BYTES], time.monotonic()
+            async with asyncio.timeout(WRITE_SECONDS):
+                await self._response.write(piece)
+            self._sent_bytes += len(piece)
+            self._waited_seconds += time.monotonic() - began
+            is_slow = self._waited_seconds > WRITE_SECONDS + self._sent_bytes / SLOW_BYTES_PER_SECOND
+            if is_slow and why_no_download(self._context) is Refusal.BUSY:
+                raise TimeoutError
+
+
+async def _checked_steps(
+    context: ApiContext, pieces: Iterator[bytes], contents: BatchContents | None
+) -> AsyncGenerator[bytes]:
+    """Yield a file in steps, at least one. Raise `ApiProblem` once the node would no longer send `contents`."""
+    checked: object = None
+
+    def check(snapshot: ChainSnapshot, *, each_image: bool) -> object:
+        if contents is not None and (each_image or snapshot.version != checked):
+            contents.check_still_served(snapshot, context, each_image=each_image)
+        return snapshot.version
+
+    while taken := await context.reader.transfer(lambda: _next_step(pieces)):
+        checked = await context.reader.view(partial(check, each_image=taken[-1] == END_OF_IMAGES))
+        yield b"".join(taken)
+
+
+def _next_step(pieces: Iterator[bytes]) -> list[bytes]:
+    """Return the next pieces of a file, or none at its end. A step ends at `END_OF_IMAGES`."""
     taken, size_bytes, deadline = [], 0, time.monotonic() + STEP_SECONDS
     for piece in pieces:
         taken.append(piece)
         size_bytes += len(piece)
-        if size_bytes >= STEP_BYTES or (size_bytes and time.monotonic() > deadline):
+        if piece == END_OF_IMAGES or size_bytes >= STEP_BYTES or time.monotonic() > deadline:
             break
-    return b"".join(taken)
+    return taken
