@@ -86,10 +86,12 @@ def create_application(context: ApiContext) -> web.Application:
 def _add_faces(app: web.Application) -> None:
     """Let faces by address share the explorer's labels, and its limits on regenerating."""
     files = FaceFiles(app[THUMBNAILS].regenerate)
-    app[faces.FACES] = faces.Faces(chooser=FaceChooser(app[LABELS].of), files=files)
+    chooser = FaceChooser(app[CONTEXT].reader, app[LABELS].of)
+    app[faces.FACES] = faces.Faces(chooser=chooser, files=files)
 
     async def close(_app: web.Application) -> None:
         files.close()
+        await chooser.close()
 
     app.on_cleanup.append(close)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import threading
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any
@@ -18,12 +19,16 @@ from facechain.consensus.reinstatement import Target
 from facechain.consensus.statement import group_id
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.pixels.copies import CopyOptions, make_copy
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 from facechain.media.portraits.labels import requested_columns
 from facechain.media.portraits.options import PortraitOptions
 from facechain.node.api.base.face_rule import choose
+from facechain.node.api.base.limits import READER_THREADS
+from facechain.node.api.base.shared_tasks import SharedTasks
 from facechain.node.api.handlers import face_files
 from facechain.node.api.handlers.faces import FACES
 from facechain.node.explorer import thumbnails
+from facechain.node.explorer.batch_labels import PartLabels
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.operator_hidden import hide, hide_statement, show_again
 from facechain.node.maintenance import prune
@@ -268,6 +273,58 @@ async def test_other_formats_and_shapes(tmp_path, kind, media_type):
         assert len(tags) == 4
 
 
+async def test_border_without_a_size_is_scaled_down_to_the_largest_size(tmp_path):
+    sizes = {(128, 128): (256, 256), (256, 10): (512, 20), (100, 400): (128, 512)}
+    pictures = [describe(encoded(Image.new("RGB", size))) for size in sizes]
+    write_objects(tmp_path, pictures)
+    async with serve(objects=tmp_path) as served:
+        for picture, size in zip(pictures, sizes.values(), strict=True):
+            batch = await mine(served, *picture_batch([picture]))
+            assert (await ask(served, batch, "a?border=true")).image.size == size
+
+
+async def test_tiff_keeps_its_transparency_and_depth_but_only_its_first_page(tmp_path):
+    random = np.random.default_rng(0)
+    clear = Image.fromarray(random.integers(0, 256, (4, 6, 4), np.uint8))
+    deep = Image.fromarray(random.integers(0, 65_536, (4, 6), np.uint16))
+    pictures = [describe(encoded(image, "TIFF")) for image in (clear, deep)]
+    pages = describe(encoded(clear, "TIFF", save_all=True, append_images=[clear.rotate(180)]))
+    write_objects(tmp_path, (*pictures, pages))
+    async with serve(objects=tmp_path) as served:
+        for picture, shown in zip((*pictures, pages), (*pictures, pictures[0]), strict=True):
+            pixels = decode_image((await ask(served, await mine(served, *picture_batch([picture])))).data)
+            assert (pixels.media_type, pixel_hash(pixels)) == ("image/png", shown.pixel_hash)
+
+
+async def test_new_filter_is_computed_once_while_other_requests_are_answered(objects, monkeypatch):
+    column, run, computed = PartLabels.column, SharedTasks.run, []
+    may_finish, arrived = threading.Event(), asyncio.Semaphore(0)
+
+    def slow_column(labels, name):
+        computed.append(name)
+        may_finish.wait()
+        return column(labels, name)
+
+    def counted_run(*arguments):
+        arrived.release()
+        return run(*arguments)
+
+    monkeypatch.setattr(PartLabels, "column", slow_column)
+    monkeypatch.setattr(SharedTasks, "run", counted_run)
+    texts = [f"{text}?cluster=0" for text in TEXTS[: READER_THREADS + 1]]
+    async with serve(objects=objects) as served:
+        batch = await mine(served, *picture_batch(PICTURES))
+        filtered = asyncio.create_task(chosen(served, batch, texts))
+        try:
+            for _ in texts:
+                await arrived.acquire()
+            assert await chosen(served, batch) == expected()
+        finally:
+            may_finish.set()
+        assert set(await filtered) <= {0, 5}
+        assert computed == ["cluster"]
+
+
 async def test_other_sites_may_embed_and_revalidate_a_face(objects):
     async with serve(objects=objects) as served:
         batch = await mine(served, *picture_batch(PICTURES))
@@ -316,6 +373,16 @@ async def test_portrait_without_a_file_is_regenerated_within_the_limits_of_the_e
     paired = portrait_batches.register(
         keeper, tmp_path / "c", 1, first=3, instead={3: photograph()}, keep_pixel_hash=True
     ).parts[0]
+    plain = portrait_batches.register(
+        keeper,
+        tmp_path / "d",
+        1,
+        first=3,
+        instead={3: photograph()},
+        keep_pixel_hash=True,
+        model=b"\1" * 32,
+        key=PRODUCER,
+    ).parts[0]
     write_objects(tmp_path / "objects", (describe(photograph()),))
     async with aiohttp.ClientSession() as session:
         served = SimpleNamespace(server=keeper, session=session)
@@ -324,4 +391,5 @@ async def test_portrait_without_a_file_is_regenerated_within_the_limits_of_the_e
             assert (await ask(served, honest)).status == 503
         assert (await ask(served, honest)).data == portrait(0)
         assert (await ask(served, honest, "a?size=64")).image.size == (64, 64)
+        assert (await ask(served, plain)).data == photograph()
         assert [(await ask(served, batch)).status for batch in (false, paired)] == [404, 404]

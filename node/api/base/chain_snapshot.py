@@ -51,6 +51,8 @@ _READER_THREADS: Final = {
     Lane.STATUS: 1,
     Lane.UPKEEP: 1,
     Lane.DOWNLOADS: 1,
+    Lane.FACE_FILTERS: 1,
+    Lane.UPLOADED_PROOFS: 1,
 }
 
 

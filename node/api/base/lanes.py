@@ -24,6 +24,10 @@ class Lane(StrEnum):
     """The indexing of blocks in the background, and the metrics."""
     DOWNLOADS = "downloads"
     """The work for a batch's zip, table or proof file. Their handlers enter this lane, and have their own limits."""
+    FACE_FILTERS = "face-filters"
+    """The labels that a new filter of faces by address needs. They take seconds for a large batch."""
+    UPLOADED_PROOFS = "uploaded-proofs"
+    """The checks of batches' proof files that visitors send, which may have thousands of parts."""
 
 
 LANE: Final[ContextVar[Lane]] = ContextVar("lane", default=Lane.VISITORS)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from ....consensus.image_records import Record
 from ....media.formats.identification import HEIC, PNG, TIFF, format_of
 from ....media.pixels.copies import CopyOptions, make_copy
+from ....media.pixels.full_depth_png import first_frame_as_png
 from ....media.pixels.pixel_hashing import (
     ImageRejected,
     Pixels,
@@ -23,6 +24,8 @@ from ...image_store.regenerated_portraits import Portrait, RegeneratedPortraits
 from ..base.error_responses import ApiProblem
 from .server_config_and_context import ApiContext
 
+SIZE_MAX: Final = 512
+"""Longest side of a scaled or bordered copy, in pixels."""
 KEPT_BYTES: Final = 32 << 20
 FILE_BYTES_KEPT: Final = 2 << 20
 """A larger file is not cached, since it would push out hundreds of faces."""
@@ -32,6 +35,8 @@ _ENTRY_BYTES: Final = 512
 """Estimated memory of a cache entry besides its file, which may be tiny."""
 
 Regenerate = Callable[[RegeneratedPortraits, Portrait], Awaitable[Pixels | None]]
+_Key = tuple[Record, CopyOptions, bool]
+"""Ends in whether the batch is of portraits, since only then is a file compared with its record."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +53,7 @@ class FaceFiles:
     def __init__(self, regenerate: Regenerate) -> None:
         """`regenerate` is the explorer's, so that all visitors share one limit."""
         self._regenerate = regenerate
-        self._kept: dict[tuple[Record, CopyOptions], FaceFile] = {}
+        self._kept: dict[_Key, FaceFile] = {}
         self.kept_bytes = 0
         self._waiting = 0
         self._making = asyncio.Lock()
@@ -64,7 +69,7 @@ class FaceFiles:
         Raises:
             ApiProblem: 503 `busy`, if too many requests are waiting.
         """
-        key = (record, options)
+        key = (record, options, is_portrait)
         if (made := self._kept.pop(key, None)) is not None:
             self._kept[key] = made
             return made
@@ -112,7 +117,7 @@ class FaceFiles:
             return None
         return await self._regenerate(portraits, portrait)
 
-    def _drop(self, key: tuple[Record, CopyOptions]) -> None:
+    def _drop(self, key: _Key) -> None:
         self.kept_bytes -= len(self._kept.pop(key).data) + _ENTRY_BYTES
 
     def forget(self, digests: Collection[bytes]) -> None:
@@ -131,18 +136,21 @@ def _convert(data: bytes, options: CopyOptions, expected_pixels: bytes | None) -
 
     A portrait's file must have its record's pixel hash, or a node that regenerates it would show another image.
     """
-    if expected_pixels is not None:
-        try:
-            if pixel_hash(decode_image(data)) != expected_pixels:
-                return None
-        except ImageRejected:
+    try:
+        if expected_pixels is not None and pixel_hash(decode_image(data)) != expected_pixels:
             return None
-    found = format_of(data)
-    if options == CopyOptions() and found is not None and found not in {TIFF, HEIC}:
-        return FaceFile(data=data, media_type=found.media_type)
+        if options == CopyOptions():
+            found = format_of(data)
+            if found is None or found in {TIFF, HEIC}:
+                return FaceFile(data=first_frame_as_png(data), media_type=PNG.media_type)
+            return FaceFile(data=data, media_type=found.media_type)
+    except ImageRejected:
+        return None
     pixels = decode_as_displayed(data)
     return None if pixels is None else _encode(pixels, options)
 
 
 def _encode(pixels: Pixels, options: CopyOptions) -> FaceFile:
+    if options.border and max(options.shape(pixels.width, pixels.height)) > SIZE_MAX:
+        options = replace(options, size=SIZE_MAX)
     return FaceFile(data=encode_png(make_copy(pixels.to_array(), options=options)), media_type=PNG.media_type)

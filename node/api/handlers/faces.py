@@ -21,13 +21,12 @@ from ..base.error_responses import ApiProblem, bad_request, not_found
 from ..base.parameters import path_hash, read_uint
 from ..base.route_types import Query
 from ..views.face_choice import CLUSTER, ChosenFace, FaceChooser, FaceFilter
-from .face_files import FaceFiles
+from .face_files import SIZE_MAX, FaceFiles
 from .server_config_and_context import ApiContext, context_of
 
 PATH: Final = "/v1/batches/{id}/faces/{text}"
 ROUTER_PATH: Final = PATH.replace("{text}", r"{text:[\s\S]*}")
 """The path for the router, whose usual pattern stops at a slash or a brace."""
-SIZE_MAX: Final = 512
 CACHE: Final = "public, max-age=86400, must-revalidate"
 """A withdrawal gives a text another face, so no cache may keep the old one for more than a day."""
 
@@ -95,13 +94,12 @@ async def _answer(request: web.Request) -> web.Response:
     batch, text = path_hash(request, "id"), _read_text(request)
     wanted, options = _read_filter(request), _read_options(request)
 
-    def compute(snapshot: ChainSnapshot) -> tuple[Record, bool]:
-        face = faces.chooser.choose(snapshot, batch, text, wanted)
+    def describe(snapshot: ChainSnapshot, face: ChosenFace) -> tuple[Record, bool]:
         if not _is_available(snapshot, context, face):
             raise _unavailable(face.record)
         return face.record, faces.recipes.at(snapshot.chain, face.place) is not None
 
-    record, is_portrait = await context.reader.view(compute)
+    record, is_portrait = await faces.chooser.choose(batch, text, wanted, describe)
     # The tag is weak, because two nodes may compress the same pixels differently.
     tag = f"{record.pixel_hash.hex()}-{options.size or 0}-{int(options.border)}"
     headers = {

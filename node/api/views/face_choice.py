@@ -2,17 +2,19 @@
 
 The choice reads nothing but the chain, so that all nodes agree. Whether this node has the image's file, or hides it,
 plays no part. Two caches make a request cost the same in a batch of any size: the candidates of a filter, which
-never change, and what is known about withdrawals, which holds until the next block.
+never change, and what is known about withdrawals, which holds until the next block. The candidates of a new
+filter are computed in a lane of their own, so that pages do not wait for them.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import accumulate
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias, TypeVar
 
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.image_records import Record
@@ -24,9 +26,11 @@ from ...bounded_dict import put_bounded
 from ...index.chain_index import Place, RecordPlace
 from ...proofs.batch_cache import CachedBatch
 from ...proofs.revocation_status import RevocationReader
-from ..base.chain_snapshot import ChainSnapshot
+from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
 from ..base.error_responses import ApiProblem, batch_not_found, not_found
 from ..base.face_rule import choose
+from ..base.lanes import Lane, in_lane
+from ..base.shared_tasks import SharedTasks
 from .batch_parts import group_parts
 
 if TYPE_CHECKING:
@@ -39,6 +43,10 @@ BATCHES_KEPT: Final = 64
 FILTERS_KEPT: Final = 1_024
 CANDIDATES_KEPT: Final = 4_000_000
 """Most candidates that are cached for all filters together. Each takes four bytes."""
+FILTERS_WAITING_MAX: Final = 128
+"""Most new filters that wait for their candidates. Requests with further ones get 503."""
+
+T = TypeVar("T")
 
 _UNKNOWN, _PRESENT, _REMOVED = range(3)
 
@@ -71,6 +79,17 @@ class ChosenFace:
     """The id of the statement that registers it."""
     place: Place
     record: Record
+
+
+_Key: TypeAlias = tuple[tuple[bytes, ...], FaceFilter]
+"""The ids of a batch's parts, and a filter."""
+
+
+class _NewFilterError(Exception):
+    """The candidates of a filter are not cached."""
+
+    def __init__(self, key: _Key) -> None:
+        self.key = key
 
 
 class _BatchAtTip:
@@ -119,6 +138,12 @@ class _BatchAtTip:
         record = self._open(snapshot, part).records[index]
         return ChosenFace(part=self.parts[part], place=self.places[part], record=record)
 
+    def all_numbers(self) -> NDArray[np.uint32]:
+        """Return the candidates of a choice without a filter."""
+        import numpy as np  # noqa: PLC0415 - a node starts without NumPy
+
+        return np.arange(self.count, dtype=np.uint32)
+
     def _locate(self, number: int) -> tuple[int, int]:
         part = bisect_right(self._starts, number) - 1
         return part, number - self._starts[part]
@@ -157,27 +182,62 @@ class _BatchAtTip:
 
 
 class FaceChooser:
-    """Chooses images for texts. It is thread-safe, and its calls block."""
+    """Chooses images for texts. Use it on the event loop."""
 
-    def __init__(self, labels_of: Callable[[ChainSnapshot, Statement], Labels]) -> None:
-        self._labels_of = labels_of
+    def __init__(
+        self, reader: SnapshotReader, labels_of: Callable[[ChainSnapshot, Statement], Labels]
+    ) -> None:
+        self._reader, self._labels_of = reader, labels_of
         self._batches: dict[bytes, _BatchAtTip] = {}
-        self._candidates: dict[tuple[tuple[bytes, ...], FaceFilter], NDArray[np.uint32]] = {}
-        self._keeping, self._filtering = Lock(), Lock()
+        self._candidates: dict[_Key, NDArray[np.uint32]] = {}
+        self._keeping = Lock()
+        self._filtering: SharedTasks[NDArray[np.uint32]] = SharedTasks("filtering faces", FILTERS_WAITING_MAX)
 
-    def choose(self, snapshot: ChainSnapshot, batch: bytes, text: bytes, wanted: FaceFilter) -> ChosenFace:
-        """Return the image that a text chooses. `batch` is the id of a batch's group, or of any of its parts.
+    async def choose(
+        self, batch: bytes, text: bytes, wanted: FaceFilter, then: Callable[[ChainSnapshot, ChosenFace], T]
+    ) -> T:
+        """Find the image that a text chooses, and return what `then` makes of it in the same snapshot.
+
+        `batch` is the id of a batch's group, or of any of its parts.
 
         Raises:
-            ApiProblem: 404 if there is no such image or this node cannot tell which it is, and 400 if attributes
-                are asked of a batch that has none.
+            ApiProblem: 404 if there is no such image or this node cannot tell which it is, 400 if attributes
+                are asked of a batch that has none, and 503 if too many new filters are waiting.
         """
+        computed: dict[_Key, NDArray[np.uint32]] = {}  # the cache may drop them before they are used
+
+        def compute(snapshot: ChainSnapshot) -> T:
+            return then(snapshot, self._choose(snapshot, batch, text, wanted, computed))
+
+        while True:
+            try:
+                return await self._reader.view(compute)
+            except _NewFilterError as error:
+                key = error.key
+            computed[key] = await self._filtering.run(key, partial(self._add_filter, key))
+
+    async def close(self) -> None:
+        """Cancel the filters that are waiting."""
+        await self._filtering.close()
+
+    def _choose(
+        self,
+        snapshot: ChainSnapshot,
+        batch: bytes,
+        text: bytes,
+        wanted: FaceFilter,
+        computed: Mapping[_Key, NDArray[np.uint32]],
+    ) -> ChosenFace:
         found = self._batches.get(batch)
         if found is None or found.tip != snapshot.tip.hash:
             found = _BatchAtTip(snapshot, batch)
         with self._keeping:
             put_bounded(self._batches, batch, found, BATCHES_KEPT, refresh=True)
-        candidates = self._candidates_of(snapshot, found, wanted)
+        key = (found.parts, wanted)
+        if (candidates := computed.get(key, self._candidates.get(key))) is None:
+            if wanted != FaceFilter():
+                raise _NewFilterError(key)
+            candidates = self._keep(key, found.all_numbers())
         if not len(candidates):
             raise not_found("no-face", "no image of this batch has these labels", got=batch.hex())
         if (face := found.choose(snapshot, text, candidates)) is None:
@@ -186,28 +246,25 @@ class FaceChooser:
             )
         return face
 
-    def _candidates_of(
-        self, snapshot: ChainSnapshot, batch: _BatchAtTip, wanted: FaceFilter
-    ) -> NDArray[np.uint32]:
-        key = (batch.parts, wanted)
+    async def _add_filter(self, key: _Key) -> NDArray[np.uint32]:
         if (found := self._candidates.get(key)) is not None:
             return found
-        with self._filtering:  # the faces of one page come at once, and must not each compute the same labels
-            if (found := self._candidates.get(key)) is None:
-                found = self._filter(snapshot, batch, wanted)
-                put_bounded(self._candidates, key, found, FILTERS_KEPT)
-                while (
-                    len(self._candidates) > 1 and sum(map(len, self._candidates.values())) > CANDIDATES_KEPT
-                ):
-                    del self._candidates[next(iter(self._candidates))]
-            return found
+        with in_lane(Lane.FACE_FILTERS):
+            return self._keep(key, await self._reader.view(lambda snapshot: self._filter(snapshot, *key)))
 
-    def _filter(self, snapshot: ChainSnapshot, batch: _BatchAtTip, wanted: FaceFilter) -> NDArray[np.uint32]:
+    def _keep(self, key: _Key, found: NDArray[np.uint32]) -> NDArray[np.uint32]:
+        with self._keeping:
+            put_bounded(self._candidates, key, found, FILTERS_KEPT)
+            while len(self._candidates) > 1 and sum(map(len, self._candidates.values())) > CANDIDATES_KEPT:
+                del self._candidates[next(iter(self._candidates))]
+        return found
+
+    def _filter(
+        self, snapshot: ChainSnapshot, parts: tuple[bytes, ...], wanted: FaceFilter
+    ) -> NDArray[np.uint32]:
         """Return the numbers of the images that have the wanted labels, whether or not they are withdrawn."""
         import numpy as np  # noqa: PLC0415 - a node starts without NumPy
 
-        if wanted == FaceFilter():
-            return np.arange(batch.count, dtype=np.uint32)
         allowed = {
             name: [list(ATTRIBUTES[name]).index(value) for value in values]
             for name, values in wanted.attributes
@@ -215,7 +272,9 @@ class FaceChooser:
         if wanted.cluster is not None:
             allowed[CLUSTER] = [wanted.cluster]
         matches = []
-        for place in batch.places:
+        for part in parts:
+            if (place := snapshot.chain.place_of(part)) is None:
+                raise batch_not_found(part)
             if (statement := snapshot.chain.statement_at(place)) is None:
                 raise _pruned()
             labels = self._labels_of(snapshot, statement)
