@@ -1,10 +1,12 @@
 """Checks a batch's proof file that a visitor uploaded, and builds the values that the result page shows.
 
-The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one.
+The checks are those of `facechain verify`. The node's own chain is taken to be the genuine one. A large
+file takes seconds, so files are verified one at a time in a lane of their own, with no snapshot open.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any
 
 from ...consensus.audit.batch_evidence import (
@@ -12,49 +14,104 @@ from ...consensus.audit.batch_evidence import (
     VERSION,
     BatchEvidence,
     BatchMember,
+    BatchPart,
     RegisteredBatch,
     verify_batch,
 )
+from ...consensus.audit.batch_image_status import status_in_batch
 from ...consensus.audit.combine_registrations import Result, result_of
 from ...consensus.audit.judgement import TrustAnchors, judgement_of
 from ...consensus.audit.revocation import Reason, reasons_of
 from ...consensus.base.errors import DecodeError, ProofError
+from ...consensus.params import Genesis
 from ...media.portraits.recipe import names_portraits
+from ...media.verdict.record_match import is_file_of
 from ..api.base.chain_snapshot import ChainSnapshot
+from ..api.base.lanes import Lane, in_lane
+from ..api.handlers.server_config_and_context import ApiContext
 from ..api.views.data_sets import batch_title
 from ..api.views.revocation_status import reasons_view
+from ..index.chain_index import RecordPlace
+from ..proofs.revocation_status import RevocationReader
 from .audit_result import Upload
 
 
-def check_batch_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
+async def check_batch_proof(context: ApiContext, data: bytes, upload: Upload | None) -> dict[str, Any]:
     """Verify the batch's proof file `data`, and return the variables for the HTML template of the result page.
 
     If the visitor also uploaded an image, the batch is searched for it.
     """
+    genesis, reader = context.node.chain.genesis, context.reader
+    with in_lane(Lane.UPLOADED_PROOFS):
+        batch = await reader.run(lambda: _verify(data, genesis))
+        if not isinstance(batch, RegisteredBatch):
+            return batch
+        member = None if upload is None else await reader.run(lambda: _find_image(batch, upload))
+        return await reader.view(
+            lambda snapshot: _result(snapshot, batch, member, has_image=upload is not None)
+        )
+
+
+def _verify(data: bytes, genesis: Genesis) -> RegisteredBatch | dict[str, Any]:
+    """Return the batch of a valid proof file, or else the variables for the page that refuses it."""
     try:
         evidence = BatchEvidence.decode(data)
     except DecodeError as error:
         is_newer = int.from_bytes(data[len(MAGIC) :][:2], "big") > VERSION
         return _refusal("newer" if is_newer else "no-proof", error.message)
     try:
-        batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
+        _check_order(evidence)
+        return verify_batch(evidence, TrustAnchors(network_id=genesis.network_id))
     except ProofError as error:
-        is_foreign = evidence.parts[0].evidence.genesis != snapshot.genesis.encode()
+        is_foreign = evidence.parts[0].evidence.genesis != genesis.encode()
         return _refusal("failed", error.message) | {"is_other_network": is_foreign}
-    member = None if upload is None else _find_image(batch, upload)
+
+
+def _check_order(evidence: BatchEvidence) -> None:
+    """Raise ProofError unless the parts say that they are all those of one group, in order.
+
+    `verify_batch` finds this out only after it has verified every part, and a file can repeat one thousands of times.
+    """
+    count = len(evidence.parts)
+    if count == 1:
+        return
+    groups = set()
+    for index, part in enumerate(evidence.parts):
+        header = part.evidence.batch.statement.header.batch
+        if header is not None:
+            groups.add(header.group)
+        if header is None or (header.part_index, header.part_count, len(groups)) != (index, count, 1):
+            raise ProofError(
+                "parts", expected=f"part {index + 1} of {count} of one batch", got="another part"
+            )
+
+
+def _result(
+    snapshot: ChainSnapshot, batch: RegisteredBatch, member: BatchMember | None, *, has_image: bool
+) -> dict[str, Any]:
+    """Describe a valid proof. If the visitor's image is in the batch, the result and its reasons are that image's."""
     parts = batch.parts if member is None else (member.part,)
     result = result_of([reason for part in parts for reason in reasons_of(part.provenance)])
     if not _is_trusted(snapshot, batch):
         result = Result.UNVOUCHED
     elif member is not None and member.is_withdrawn:
         result = Result.WITHDRAWN
-    is_other_picture = upload is not None and member is None and result is not Result.UNVOUCHED
+    revocations = snapshot.revocations()
+    reasons = [reason for part in parts for reason in _reasons(snapshot, revocations, part, member)]
+    status = {
+        "member": None if member is None else member.stem,
+        "member_author": None if member is None else member.part.provenance.author.hex(),
+        "reasons": reasons_view(tuple(dict.fromkeys(reasons))),
+        "has_changed": result is Result.VERIFIED and result_of(reasons) is not Result.VERIFIED,
+        "as_of_ms": min(part.claim.as_of_ms for part in parts),
+    }
+    is_other_picture = has_image and member is None and result is not Result.UNVOUCHED
     return {
         "verdict": "failed" if is_other_picture else result.value,
         "is_other_picture": is_other_picture,
         "is_other_network": False,
         "detail": "",
-        "batch": _batch_view(snapshot, batch, result) | {"member": None if member is None else member.stem},
+        "batch": _batch_view(snapshot, batch) | status,
     }
 
 
@@ -63,11 +120,7 @@ def _refusal(verdict: str, detail: str) -> dict[str, Any]:
 
 
 def _find_image(batch: RegisteredBatch, upload: Upload) -> BatchMember | None:
-    """Return the image of the batch that is the uploaded file, or has its pixels."""
-    for image in batch.images():
-        if image.record.file_hash == upload.file_hash or image.record.pixel_hash == upload.pixel_hash:
-            return image
-    return None
+    return next((image for image in batch.images() if is_file_of(upload, image.record)), None)
 
 
 def _is_trusted(snapshot: ChainSnapshot, batch: RegisteredBatch) -> bool:
@@ -79,35 +132,41 @@ def _is_trusted(snapshot: ChainSnapshot, batch: RegisteredBatch) -> bool:
     )
 
 
-def _batch_view(snapshot: ChainSnapshot, batch: RegisteredBatch, result: Result) -> dict[str, Any]:
-    first, ids = batch.provenance, [part.id for part in batch.parts]
+def _batch_view(snapshot: ChainSnapshot, batch: RegisteredBatch) -> dict[str, Any]:
+    ids = [part.id for part in batch.parts]
     is_registered = all(snapshot.chain.place_of(part) is not None for part in ids)
-    # A proof shows no later withdrawal, so this node's own reasons are told where it has the batch.
-    reasons = _current_reasons(snapshot, batch) if is_registered else _proven_reasons(snapshot, batch)
+    signed: Counter[tuple[str, str]] = Counter()
+    for part in batch.parts:
+        signed[part.provenance.author.hex(), part.provenance.claimed_as] += len(part.records)
     return {
         "id": ids[0].hex(),
-        "title": batch_title(snapshot, first.header, ids) if is_registered else None,
+        "title": batch_title(snapshot, batch.provenance.header, ids) if is_registered else None,
         "images": len(batch),
         "removed": sum(len(part.withdrawn | part.erased) for part in batch.parts),
-        "author": first.author.hex(),
-        "claimed_as": first.claimed_as,
-        "as_of_ms": min(part.claim.as_of_ms for part in batch.parts),
+        "signed": [(author, claimed_as, count) for (author, claimed_as), count in signed.items()],
         "is_registered": is_registered,
-        "reasons": reasons_view(tuple(dict.fromkeys(reasons))),
-        "has_changed": result is Result.VERIFIED and result_of(reasons) is not Result.VERIFIED,
         "is_provable": all(part.seed and names_portraits(part.provenance) for part in batch.parts),
     }
 
 
-def _current_reasons(snapshot: ChainSnapshot, batch: RegisteredBatch) -> list[Reason]:
-    revocations = snapshot.revocations()
-    return [
-        reason
-        for part in batch.parts
-        for reason in revocations.of_batch(part.id, part.provenance.header, measurements=False)
-    ]
+def _reasons(
+    snapshot: ChainSnapshot, revocations: RevocationReader, part: BatchPart, member: BatchMember | None
+) -> tuple[Reason, ...]:
+    """Return the problems of a part, or of its image `member`.
 
-
-def _proven_reasons(snapshot: ChainSnapshot, batch: RegisteredBatch) -> list[Reason]:
-    judgements = (judgement_of((part.claim,), part.claim) for part in batch.parts)
-    return [reason for item in judgements for reason in snapshot.text.judgement(item).reasons]
+    A proof shows no later withdrawal, so they are read from this node's chain if that has the part.
+    """
+    place = snapshot.chain.place_of(part.id)
+    if place is None:
+        return snapshot.text.judgement(judgement_of((part.claim,), part.claim)).reasons
+    own = (
+        None
+        if member is None
+        else revocations.of_record(RecordPlace(place.height, place.index, member.index))
+    )
+    if own is None:
+        own = revocations.of_batch(part.id, part.provenance.header, measurements=False)
+    deciding = None if member is None else revocations.of_pixels(member.record.pixel_hash)
+    if deciding is not None and status_in_batch(own, deciding.reasons) is not result_of(own):
+        return deciding.reasons
+    return own

@@ -14,6 +14,7 @@ from typing import Any
 
 from aiohttp import web
 
+from ...consensus.audit.batch_evidence import is_batch_proof
 from ...consensus.audit.combine_registrations import Result
 from ...media.verdict.results import Detection
 from ...media.verdict.signed_result import looks_like_result
@@ -21,6 +22,7 @@ from ..api.base.error_responses import ApiProblem
 from ..api.handlers.detection import Upload, check_upload, signed_result
 from ..api.handlers.server_config_and_context import ApiContext, context_of
 from .audit_result import audit_view, data_url
+from .batch_proof_check import check_batch_proof
 from .image_grid import is_held
 from .page_helpers import node_url, show_page, uploaded_files
 from .portrait_check import Regenerated, check_portrait
@@ -47,6 +49,8 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         saved = await context.reader.run(
             partial(check_signed_result, context, proof, upload.file_hash if upload else None)
         )
+    elif is_batch_proof(proof):
+        checked = await check_batch_proof(context, proof, upload)
     elif proof:
         checked = await context.reader.view(lambda found: check_proof(found, proof, upload))
     shown = _displayed_files(found, checked)

@@ -28,7 +28,6 @@ from ..api.views.image_registrations import image_view
 from ..api.views.node_status import peer_view, stored_status
 from ..api.views.provenance import provenance_view
 from ..api.views.revocation_status import revocation_status_view
-from ..image_store.regenerated_portraits import PortraitRecipes
 from ..settings.genesis_file import params_to_json
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
@@ -39,7 +38,7 @@ from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held
 from .network_activity import chain_activity, waiting_statements
 from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
-from .portrait_check import RECIPES, check_shown_portrait
+from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
 from .search import FOUND_MAX, find, find_models, find_titles
 from .statement_page import LABELS, PAGE_MAX, statement
@@ -281,7 +280,7 @@ def add_pages(app: web.Application) -> None:
     app[FIRST_PAGE] = HomePageCache()
     app[CATALOGUE] = app[CONTEXT].reader.catalogue
     app[LABELS] = LabelCache()
-    app[RECIPES] = PortraitRecipes()
+    add_portrait_checks(app)
     add_thumbnails(app)
     is_whole = not app[CONTEXT].config.detect_only
     others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detect_page.detect_form),)

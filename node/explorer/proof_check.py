@@ -17,7 +17,6 @@ from ...consensus.image_records import Record
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.revocation_status import reasons_view
 from .audit_result import Upload
-from .batch_proof_check import check_batch_proof
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)
 WRONG_IMAGE_CHECKS: Final = frozenset({"file bytes", "pixels"})
@@ -32,10 +31,9 @@ def is_proof(data: bytes) -> bool:
 def check_proof(snapshot: ChainSnapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
     """Verify the proof file `data`, and return the variables for the HTML template of the result page.
 
-    If the visitor also uploaded an image, the proof is checked against that image.
+    If the visitor also uploaded an image, the proof is checked against that image. The proof of a batch goes to
+    `check_batch_proof` instead.
     """
-    if data.startswith(BATCH_MAGIC):
-        return check_batch_proof(snapshot, data, upload)
     try:
         evidence = Evidence.decode(data)
         record = Record.decode(evidence.record.record)

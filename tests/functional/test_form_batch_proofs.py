@@ -1,9 +1,11 @@
 """The form takes a batch's proof file, and the form and an image's page say what this node regenerated."""
 
+import asyncio
 import html
 import io
 import re
 import shlex
+import threading
 from dataclasses import replace
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -14,16 +16,36 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.payloads import Retract
-from facechain.node.explorer import thumbnails
+from facechain.node.api.base.error_responses import try_again
+from facechain.node.api.base.upload_decoding_queue import UploadDecoder
+from facechain.node.explorer import batch_proof_check, portrait_check, thumbnails
+from facechain.node.image_store.regenerated_portraits import RegeneratedPortraits
 from support.api import write_objects
 from support.api_thread import ApiThread
-from support.chain import make_genesis
+from support.chain import PRODUCER, SUBMITTER, make_genesis
 from support.pictures import describe
 from support.portrait_batches import checkpoint, encoded, photograph, portrait, put, register
 
 PYTHON_VALUE = re.compile(
     r"\(\d+, '|\bb'|\bNone\b(?!;| found| among)|\bTrue\b|\bFalse\b|<class|object at 0x|[a-z]Error\b|\['|\{'|\\x"
 )
+
+
+@pytest.fixture(autouse=True)
+def patient_pages(monkeypatch):
+    monkeypatch.setattr(portrait_check, "WAIT_SECONDS", None)
+
+
+def threads_of(monkeypatch, owner, name):
+    """Return a list that gets the thread's name at each call of a function."""
+    real, threads = getattr(owner, name), []
+
+    def noted(*arguments):
+        threads.append(threading.current_thread().name)
+        return real(*arguments)
+
+    monkeypatch.setattr(owner, name, noted)
+    return threads
 
 
 def get(node, path, request=None):
@@ -95,6 +117,53 @@ def test_batch_proof_alone_and_with_an_image_in_either_field(keeper, tmp_path):
     assert "&lt;b&gt;flawed" in page
 
 
+def test_result_for_an_image_is_about_that_image_its_part_and_its_key(keeper, tmp_path):
+    earlier = register(keeper, tmp_path / "earlier", 1, first=2)
+    batch = register(keeper, tmp_path / "batch", 6, parts=2, later_key=PRODUCER)
+    proof = fetch(keeper, batch, tmp_path / "set")
+    page = send(keeper, image=portrait(3), proof=proof)
+    verdict = re.search(r'id="proof-verdict">.*?What to do', page, re.DOTALL)[0]
+    keys = [SUBMITTER.public.hex(), PRODUCER.public.hex(), PRODUCER.public.hex()]
+    assert re.findall("account/([0-9a-f]{64})", verdict) == keys
+    assert text_of(verdict).count("registered 3 of them") == 2
+
+    put(keeper, Retract(target=batch.parts[1], record=None, reason="bad part"), key=PRODUCER)
+    put(keeper, Retract(target=batch.parts[0], record=1, reason="bad image"))
+    put(keeper, Retract(target=earlier.parts[0], record=0, reason="bad original"))
+    page = send(keeper, image=portrait(0), proof=proof)
+    assert "Keep the proof" in page
+    assert not re.search("Do not use|bad part", page)
+    for index, reason in {1: "bad image", 2: "bad original", 3: "bad part"}.items():
+        page = send(keeper, image=portrait(index), proof=proof)
+        assert re.search(f"valid, but out of date.*{reason}.*Do not use your image", text_of(page))
+        assert "Keep the proof" not in page
+
+
+@pytest.mark.parametrize("kind, verdict, is_member", [("PNG", "failed", False), ("JPEG", "verified", True)])
+def test_file_hash_alone_makes_only_a_lossy_file_an_image_of_the_batch(
+    keeper, tmp_path, kind, verdict, is_member
+):
+    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph(kind)}, keep_pixel_hash=True)
+    checkpoint(keeper)
+    proof = get(keeper, f"/v1/batches/{batch.parts[0].hex()}/batch.fcproof")
+    assert found(send(keeper, image=photograph(kind), proof=proof), "proof") == [verdict]
+    (tmp_path / "proof").write_bytes(proof)
+    assert (
+        run(["verify", str(batch.files[0]), str(tmp_path / "proof"), "--no-regenerate"]) == 0
+    ) == is_member
+
+
+def test_parts_are_verified_outside_the_threads_of_pages_and_only_if_in_order(keeper, tmp_path, monkeypatch):
+    proof = fetch(keeper, register(keeper, tmp_path / "batch", 2, parts=2), tmp_path / "set")
+    first, second = BatchEvidence.decode(proof).parts
+    threads = threads_of(monkeypatch, batch_proof_check, "verify_batch")
+    for parts in ((first, first), (second, first), (first, second) * 5):
+        assert found(send(keeper, image=BatchEvidence(parts=parts).encode()), "proof") == ["failed"]
+    assert threads == []
+    assert found(send(keeper, image=proof), "proof") == ["verified"]
+    assert threads == ["api-read-uploaded-proofs_0"]
+
+
 def test_unusable_files_are_explained_in_words(keeper, tmp_path):
     proof = fetch(keeper, register(keeper, tmp_path / "batch", 2), tmp_path / "set")
     (part,) = BatchEvidence.decode(proof).parts
@@ -143,7 +212,7 @@ def test_image_page_offers_the_image_that_its_proof_is_about(keeper, tmp_path, h
     checkpoint(keeper)
     path = f"/image/{batch.records[0].pixel_hash.hex()}"
     page = get(keeper, path).decode()
-    assert found(page, "regenerated") == ["same"]
+    assert found(page, "regenerated") == ["same" if has_files else "pixels-only"]
     assert "claim alone" not in page
     for name, link in zip(("image", "proof"), re.findall(r'href="\.\.([^"]+)" download', page), strict=True):
         (tmp_path / name).write_bytes(get(keeper, html.unescape(link)))
@@ -166,6 +235,49 @@ def test_photograph_that_is_registered_as_a_portrait_is_never_confirmed(keeper, 
             "other"
         ]
     assert "same" not in found(send(keeper, image=photograph()), "regenerated")
+
+
+def test_registered_file_is_vouched_for_only_once_the_node_has_checked_it(keeper, tmp_path, monkeypatch):
+    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph()}, keep_pixel_hash=True)
+    path = f"/image/{batch.records[0].file_hash.hex()}"
+    page = get(keeper, path).decode()
+    assert found(page, "regenerated") == ["pixels-only"]
+    assert "image is no photograph" not in page
+    write_objects(tmp_path / "objects", (describe(photograph()),))
+
+    def refuse(*_):
+        raise try_again("busy", "the queue is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(UploadDecoder, "alone_if_large", refuse)
+        assert found(get(keeper, path).decode(), "regenerated") == ["pixels-only"]
+    decoded = threads_of(monkeypatch, portrait_check, "decode_image")
+    assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
+    assert len(decoded) == 1
+
+
+def test_page_does_not_wait_for_a_slow_check_and_a_false_record_is_regenerated_once(
+    keeper, tmp_path, monkeypatch
+):
+    batch = register(keeper, tmp_path / "batch", 1, instead={0: photograph()})
+    path = f"/image/{batch.records[0].pixel_hash.hex()}"
+    regenerate, turn = thumbnails.Thumbnails.regenerate, asyncio.Event()
+
+    async def queued(*arguments):
+        await turn.wait()
+        return await regenerate(*arguments)
+
+    async def release():
+        turn.set()
+
+    monkeypatch.setattr(thumbnails.Thumbnails, "regenerate", queued)
+    drawn = threads_of(monkeypatch, RegeneratedPortraits, "pixels")
+    with monkeypatch.context() as patch:
+        patch.setattr(portrait_check, "WAIT_SECONDS", 0)
+        assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["not-tried"]] * 2
+    keeper._call(release())
+    assert [found(get(keeper, path).decode(), "regenerated") for _ in range(2)] == [["other"]] * 2
+    assert len(drawn) == 1
 
 
 def test_file_with_further_data_is_not_called_no_photograph(keeper, tmp_path):

@@ -112,8 +112,10 @@ def register(
     return Signed(folder, files, records, tuple(ids), group, model, clustering)
 
 
-def _put_parts(node, payloads, group, key, *, options=None, model=PORTRAITS_SHA256, public=True):
-    """Yield the ids of the model and of the clustering, and then those of the parts."""
+def _put_parts(
+    node, payloads, group, key, *, options=None, model=PORTRAITS_SHA256, public=True, later_key=None
+):
+    """Yield the ids of the model and of the clustering, and then those of the parts. `later_key` signs all but the first."""
 
     def stage(kind, inputs, details, artifact=ABSENT):
         pairs = tuple(sorted((name, str(value)) for name, value in details.items()))
@@ -145,4 +147,4 @@ def _put_parts(node, payloads, group, key, *, options=None, model=PORTRAITS_SHA2
             part_index=number,
             part_count=len(payloads),
         )
-        yield put(node, payload, header, key=key)
+        yield put(node, payload, header, key=later_key if number and later_key else key)

@@ -50,6 +50,8 @@ class Upload:
     """Why the uploaded file cannot be registered and so has no pixel hash. Empty if it has one."""
     preview: str = ""
     """A thumbnail of the image, as a data URL."""
+    is_lossy: bool = False
+    """Whether another decoder may get other pixels from the file."""
 
     @classmethod
     def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
@@ -66,6 +68,7 @@ class Upload:
             height=0 if pixels is None else pixels.height,
             rejected=image.note or "",
             preview="" if pixels is None or preview is None else preview(pixels),
+            is_lossy=image.is_lossy,
         )
 
     @classmethod

@@ -19,11 +19,11 @@ from .....media.dataset.reader import stem_of
 from .....media.errors import FileRejected
 from .....media.files.image_finder import join_names
 from .....media.formats.identification import IMAGE_SUFFIXES
+from .....media.verdict.record_match import is_file_of
 from ...base.errors import UsageError
 from ..image.bulk_audit import ImageProblem
 from .image_stream import decode_entries
 from .label_comparison import LabelCheck, LabelComparison
-from .member_audit import is_file_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -17,13 +17,13 @@ from .....consensus.audit.extract_provenance import erased_by
 from .....consensus.audit.judgement import judgement_of
 from .....consensus.audit.revocation import Cause, Reason, Severity
 from .....consensus.audit.sibling_proofs import restate_checks
+from .....media.verdict.record_match import is_file_of as is_file_of  # noqa: PLC0414 - released here
 from ...base.errors import NotFoundError
 from ..image.audit import CLAIMS_MAX, Audit, AuditedRegistration, Unproven, audit_hash
 
 if TYPE_CHECKING:
     from .....consensus.audit.batch_evidence import BatchMember
     from .....consensus.audit.judgement import JudgedClaim
-    from .....consensus.image_records import Record
     from ...base.low_level_client import NodeApi
     from ..image.image_reading import AuditedImage
     from ..trust.trust_store import TrustStore
@@ -123,11 +123,6 @@ def member_audit(
         claims=tuple(claims),
         judgement=judgement,
     )
-
-
-def is_file_of(image: AuditedImage, record: Record) -> bool:
-    """Return whether a file has a record's pixels, or is its file in a format that decoders may read differently."""
-    return image.pixel_hash == record.pixel_hash or (image.is_lossy and image.file_hash == record.file_hash)
 
 
 def _listed_claim(member: BatchMember) -> JudgedClaim:
