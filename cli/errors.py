@@ -1,4 +1,7 @@
-"""Turns any exception that ends a command into one line on stderr and an exit code.
+"""Turns any exception that ends a command into a message on stderr and an exit code.
+
+The message has the cause on a line that starts with `error:`, and one next step on a line that starts with `next:`.
+That step is the exception's `advice` or `hint`, unless the module `next_steps` knows one that fits better.
 
 facechain's own exceptions have an attribute `exit_code`. For Python's built-in exceptions, the code is looked
 up in `EXIT_CODES_BY_CLASS`.
@@ -6,9 +9,10 @@ up in `EXIT_CODES_BY_CLASS`.
 
 import errno
 import re
+import shlex
 import sys
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 import click
@@ -24,10 +28,11 @@ from ..node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
-from .terminal_text import for_stderr
+from .terminal_text import escaped, for_stderr
 
 __all__ = (
     "ADVICE_BY_ERRNO",
+    "ARGUMENTS",
     "EXIT_CODES_BY_CLASS",
     "EXTRAS",
     "GOT_CHARACTERS_MAX",
@@ -38,6 +43,8 @@ __all__ = (
     "RefusedError",
     "UnreachableError",
     "UsageError",
+    "advice_of",
+    "changed_command",
     "describe",
     "report",
 )
@@ -45,6 +52,9 @@ __all__ = (
 
 CommandError = ClientError
 """Base class of the errors that commands raise. Each subclass has its own exit code."""
+
+ARGUMENTS: Final = "facechain.arguments"
+"""The key in click's `Context.meta` of the command line, without the program's name."""
 
 EXTRAS: Final = {
     "torch": "producer",
@@ -84,34 +94,39 @@ ADVICE_BY_ERRNO: Final = {
     errno.ENOENT: "check the path",
     errno.ENOTDIR: "check the path",
     errno.EISDIR: "name a file, not a folder",
-    errno.EACCES: "check the owner and mode of the file, or choose another port",
+    errno.EACCES: "check the owner and mode of the file",
     errno.EEXIST: "choose another name or remove what is there",
-    errno.EADDRINUSE: "another program is using that port; choose another one",
-    errno.EADDRNOTAVAIL: "that address does not belong to this machine; check it",
-    errno.ECONNREFUSED: "nothing listens there; start the node or check the address",
+    errno.EADDRINUSE: "choose another port, because another program is using that one",
+    errno.EADDRNOTAVAIL: "choose an address that belongs to this machine",
+    errno.ECONNREFUSED: "start the node or check the address",
     errno.ENOSPC: "free some disk space",
     errno.EDQUOT: "free some disk space, or have your quota raised",
     errno.EFBIG: "raise the limit of file sizes (ulimit -f)",
     errno.EROFS: "choose a writable folder",
     errno.EMFILE: "raise the limit of open files (ulimit -n)",
 }
-"""Advice that is appended to the message of an OSError, by errno."""
+"""The next step after an OSError, by errno."""
 
 _GPU_ADVICE: Final = {
     r"CUDA (error: )?out of memory|(CUBLAS|CUDNN)_STATUS_\w*ALLOC\w*_FAILED": (
-        "the GPU is out of memory; end other programs that use it (nvidia-smi lists them), lower --micro-batch or "
-        "the training batch, choose another GPU with CUDA_VISIBLE_DEVICES, or use --device cpu"
+        "the GPU is out of memory",
+        "lower --micro-batch or the training batch, or use --device cpu",
     ),
     r"CUDA error: (no kernel image|.*busy or unavailable|uncorrectable ECC|.*driver)|CUDNN_STATUS_\w*(ARCH_MISMATCH|NOT_INITIALIZED)": (
-        "PyTorch cannot compute on the GPU; check the GPU, its driver and that the build of PyTorch suits them, "
-        "or use --device cpu"
+        "PyTorch cannot compute on the GPU",
+        "check that the GPU and its driver suit this build of PyTorch, or use --device cpu",
     ),
 }
-"""Advice for the errors of a GPU that are no bugs. PyTorch raises most as RuntimeError, so their text decides."""
+"""Cause and next step for the errors of a GPU that are no bugs. PyTorch raises most as RuntimeError, so their text decides."""
 
 
-def report(error: BaseException, *, debug: bool = False) -> ExitCode:
-    """Print `error` as one line on stderr (after its traceback when `debug`) and return the exit code."""
+def report(
+    error: BaseException, *, debug: bool = False, fit: Callable[[BaseException], str | None] = lambda _: None
+) -> ExitCode:
+    """Print the cause of `error` and the next step on stderr, and return the exit code.
+
+    With `debug`, the traceback comes first. `fit` may return a step that replaces the error's own advice.
+    """
     if debug:
         traceback.print_exception(error, file=sys.stderr)
     if isinstance(error, click.Abort | KeyboardInterrupt):
@@ -127,11 +142,12 @@ def report(error: BaseException, *, debug: bool = False) -> ExitCode:
     code = _known_code(chosen)
     if code is None:
         _print_error(
-            f"error: unexpected {type(chosen).__name__}: {_one_line(str(chosen))}; this is a bug in "
-            "facechain: run again with --debug and report it"
+            f"error: unexpected {type(chosen).__name__}: {_one_line(str(chosen))}; this is a bug in facechain",
+            "run `facechain --debug` with the same arguments, and report its output",
         )
         return ExitCode.INTERNAL
-    _print_error(f"error: {describe(chosen)}")
+    cause, step = _explain(chosen)
+    _print_error(f"error: {cause}", fit(chosen) or step)
     return code
 
 
@@ -149,7 +165,7 @@ def _known_code(error: BaseException) -> ExitCode | None:
         return ExitCode.USAGE
     if isinstance(error, ModuleNotFoundError):
         return ExitCode.REFUSED if _install_advice(error) else None
-    if _gpu_advice(error):
+    if _explain_gpu(error):
         return ExitCode.REFUSED
     own_code = getattr(error, "exit_code", None)
     if isinstance(own_code, int):
@@ -164,42 +180,68 @@ def _known_code(error: BaseException) -> ExitCode | None:
 
 
 def describe(error: BaseException) -> str:
-    """Return one line that says what went wrong, and what to do."""
+    """Return one line for a log, which says what went wrong and what to do."""
+    return _one_line("; ".join(filter(None, _explain(error))))
+
+
+def advice_of(error: BaseException) -> str | None:
+    """Return the next step that one of facechain's exceptions names."""
+    advice = getattr(error, "advice", None) or getattr(error, "hint", None)
+    return advice if isinstance(advice, str) else None
+
+
+def changed_command(options: Mapping[str, str | None], arguments: Sequence[str] | None = None) -> str:
+    """Return the advice to run a command again with other `options`, of which flags have the value None.
+
+    `arguments` are by default those of the running command. They are repeated, unless they may hold a secret.
+    """
+    if arguments is None:
+        context = click.get_current_context(silent=True)
+        arguments = () if context is None else context.meta.get(ARGUMENTS, ())
+    added = [word for pair in options.items() for word in pair if word is not None]
+    if not arguments or any(re.match(r"--$|--seed|--sign-command|.*//[^/]*@", word) for word in arguments):
+        return f"run the command again with {shlex.join(added)}"
+    kept = [
+        word
+        for before, word in zip(("", *arguments), arguments, strict=False)
+        if options.get(before) is None and word.partition("=")[0] not in options
+    ]
+    return f"run `{shlex.join(['facechain', *kept, *added])}`"
+
+
+def _explain(error: BaseException) -> tuple[str, str | None]:
+    """Return the cause of an error and its next step. The error's notes count as a part of the cause."""
     if isinstance(error, click.ClickException):
-        return _describe_click(error)
+        context = error.ctx if isinstance(error, click.UsageError) else None
+        return _one_line(error.format_message()).rstrip("."), context and f"see '{context.command_path} -h'"
     if isinstance(error, ModuleNotFoundError):
-        return f"the Python package {error.name!r} is not installed; {_install_advice(error)}"
+        return f"the Python package {error.name!r} is not installed", _install_advice(error)
     diagnostics = getattr(error, "diagnostics", None)
-    if callable(diagnostics):
-        return _one_line(str(diagnostics()))
-    if isinstance(error, OSError):
-        return _describe_os(error)
-    if advice := _gpu_advice(error):
-        return advice
-    return _one_line(str(error)) or type(error).__name__
+    if isinstance(error, OSError) and not callable(diagnostics):
+        return _explain_os(error)
+    if explained := _explain_gpu(error):
+        return explained
+    text = _one_line(str(diagnostics() if callable(diagnostics) else error)) or type(error).__name__
+    advice = advice_of(error)
+    cause = text.removesuffix(f"; {_one_line(advice)}") if advice else text
+    return "; ".join((cause, *getattr(error, "__notes__", ()))), None if cause == text else advice
 
 
-def _gpu_advice(error: BaseException) -> str | None:
-    """Return what to do about a full or unusable GPU, with the start of PyTorch's message. None for other errors."""
-    for pattern, advice in _GPU_ADVICE.items() if isinstance(error, RuntimeError) else ():
+def _explain_gpu(error: BaseException) -> tuple[str, str] | None:
+    """Explain a full or unusable GPU, with the start of PyTorch's message. Return None for other errors."""
+    for pattern, (cause, step) in _GPU_ADVICE.items() if isinstance(error, RuntimeError) else ():
         if re.search(pattern, str(error)):
             sentences = str(error).strip().splitlines()[0].split(". ")
-            return f"{advice} ({'. '.join(sentences[:2]).rstrip('.')})"
+            return f"{cause} ({'. '.join(sentences[:2]).rstrip('.')})", step
     return None
 
 
-def _describe_click(error: click.ClickException) -> str:
-    text = _one_line(error.format_message()).rstrip(".")
-    context = error.ctx if isinstance(error, click.UsageError) else None
-    return f"{text}; see '{context.command_path} -h'" if context else text
-
-
-def _describe_os(error: OSError) -> str:
+def _explain_os(error: OSError) -> tuple[str, str | None]:
     named = ": ".join(str(name) for name in (error.filename, error.filename2) if name is not None)
     text = _one_line(error.strerror or str(error) or type(error).__name__)
-    line = f"{named}: {text}" if named else text
-    advice = ADVICE_BY_ERRNO.get(error.errno or 0)
-    return f"{line}; {advice}" if advice else line
+    if error.errno == errno.EACCES and not named:
+        return text, "check your permissions, or choose another port"
+    return f"{named}: {text}" if named else text, ADVICE_BY_ERRNO.get(error.errno or 0)
 
 
 def _install_advice(error: ModuleNotFoundError) -> str | None:
@@ -215,5 +257,7 @@ def _one_line(text: str) -> str:
     return " ".join(text.split())
 
 
-def _print_error(line: str) -> None:
+def _print_error(line: str, step: str | None = None) -> None:
     click.echo(for_stderr(line), err=True)
+    if step:  # not wrapped, so that a command in it can be copied
+        click.echo(escaped(f"next: {step}"), err=True)

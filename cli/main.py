@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ..media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
-from .errors import ExitCode, report
+from .errors import ARGUMENTS, ExitCode, advice_of, report
 from .help_pages import IS_BRIEF, use_plain_help
 
 if TYPE_CHECKING:
@@ -107,8 +107,8 @@ COMMANDS: Final = {
 
 _FIRST_SCREEN: Final = {
     "Try it, or run a node": ("demo", "testnet", "node"),
-    "Publish a data set": ("produce", "submit"),
-    "Get a data set and prove it": ("list", "fetch", "audit"),
+    "Make and publish a data set": ("produce", "generate", "submit"),
+    "Get a data set and prove it": ("list", "fetch", "audit", "verify"),
     "Work with other images": ("detect", "mark", "anonymize"),
 }
 """The commands that `facechain -h` shows."""
@@ -133,7 +133,8 @@ class LazyGroup(click.Group):
     """A click group that imports each subcommand in `COMMANDS` on first use."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Note which form of help is wanted, since click takes `-h` and `--help` for the same option."""
+        """Note the arguments, and which form of help is wanted: click takes `-h` and `--help` for one option."""
+        ctx.meta[ARGUMENTS] = tuple(args)
         ctx.meta[IS_BRIEF] = "--help" not in args
         return super().parse_args(ctx, args)
 
@@ -251,7 +252,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
             return ExitCode.BROKEN_PIPE
         return system_exit.code if isinstance(system_exit.code, int) else int(system_exit.code is not None)
     except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - this is the one place that catches all
-        return report(error, debug=_debug_asked(given))
+        return report(error, debug=_debug_asked(given), fit=lambda found: _fitted_step(found, given))
     return result if isinstance(result, int) and not isinstance(result, bool) else ExitCode.OK
 
 
@@ -262,6 +263,14 @@ def main() -> None:
     code = run()
     gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)
+
+
+def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
+    if not (IS_POSIX and advice_of(error)):  # Windows has no keys, nodes or test networks
+        return None
+    from .next_steps import fitted_step
+
+    return fitted_step(error, given)
 
 
 def _debug_asked(given: Sequence[str]) -> bool:

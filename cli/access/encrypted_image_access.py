@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ...node.settings.data_dir import known_network
-from ..common.hexadecimal import read_hash
+from ..common.hexadecimal import batch_id_of, read_hash
 from ..common.key_files_and_passphrases import Passphrases, open_key, public_key
 from ..common.options import (
     LongNameOption,
@@ -115,7 +115,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
 def grant(
     *, batch: str, viewer: str, content_key: Path | None, until_height: int | None, signing: Signing
 ) -> None:
-    """Give VIEWER access to the encrypted batch with the id BATCH.
+    """Give VIEWER access to the encrypted batch with the link or id BATCH.
 
     VIEWER is a public key, or the name of one of your keys. Only the batch's author can grant access. The
     command relies on the node for the viewer's encryption key, so use your own node.
@@ -126,7 +126,8 @@ def grant(
     from ...consensus.enums_and_permissions import Kind
     from ...node.client.decrypting import draft_grant
 
-    batch_id, viewer_key = read_hash("BATCH", batch), public_key(signing.data_dir, viewer)
+    batch_id = read_hash("BATCH", batch_id_of(batch, signing.api, signing.data_dir))
+    viewer_key = public_key(signing.data_dir, viewer)
     given = None if content_key is None else _content_key(content_key)
     author, trusted = signing.open_key(), known_network(signing.data_dir)
     payload = signing.ask(
@@ -233,7 +234,7 @@ def show(
 ) -> None:
     """Decrypt the images of a batch that was submitted with --encrypt.
 
-    Name a BATCH by its id, or one IMAGE by its hash or file. Each image is checked against its record on the
+    Name a BATCH by its link or id, or one IMAGE by its hash or file. Each image is checked against its record on the
     chain.
     """
     from ...node.client.base.api_tokens import ask_node
@@ -251,6 +252,7 @@ def show(
         opener = read_view_key(view_key, passphrases.existing)
     else:
         opener = open_key(data_dir, str(key), passphrases)
+    subject = batch_id_of(subject, api, data_dir)
     shown = ask_node(
         api,
         data_dir,

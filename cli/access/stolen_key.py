@@ -10,7 +10,7 @@ import click
 from ..common.key_files_and_passphrases import public_key
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from ..common.output import columns, emit, say
-from ..common.submit_statement import Signing, read_target, statement_options
+from ..common.submit_statement import Signing, statement_options
 from ..errors import ExitCode, UsageError
 from ..help_pages import USUAL, SectionedCommand
 from .decisions import checked, lacking_approvals, report_decisions, submit_all, warn
@@ -201,7 +201,7 @@ def reinstate(
 ) -> int:
     """Propose to undo withdrawals of images, batches or stages.
 
-    TARGET is an image file, its hash, the id of a batch or stage, or BATCH:N for record N of a batch, from 0.
+    TARGET is an image file, its hash, a batch's link, the id of a batch or stage, or BATCH:N for record N of a batch, from 0.
     A quorum of administrators must agree, by running the same command or `facechain role approve`. A target
     that is withdrawn again meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """
@@ -214,7 +214,8 @@ def reinstate(
 
     if (withdrawn_by is None) != (suspect_since is None) or not (targets or withdrawn_by):
         raise UsageError("give a TARGET, or --withdrawn-by together with --suspect-since")
-    named, left_out, found = list(map(_read_target, targets)), list(map(_read_target, excepted)), []
+    named, left_out = ([_read_target(text, signing) for text in texts] for texts in (targets, excepted))
+    found = []
     if not dry_run:
         signing.ask(check_can_reinstate)
     if withdrawn_by is not None and suspect_since is not None:
@@ -249,12 +250,12 @@ def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:
     return ask_node(api, data_dir, lambda client: trace_theft(client, key, since))
 
 
-def _read_target(text: str) -> Target | WithdrawalTarget:
+def _read_target(text: str, signing: Signing) -> Target | WithdrawalTarget:
     from ...consensus.reinstatement import Target
 
     found = _IMAGE_OF_BATCH.fullmatch(text)
     return (
-        read_target(text)
+        signing.read_target(text)
         if found is None
         else Target(statement=bytes.fromhex(found[1]), record=int(found[2]))
     )

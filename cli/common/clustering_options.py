@@ -9,7 +9,7 @@ import click
 from click.core import ParameterSource
 
 from .options import add_options, bundle_options, file_option
-from .output import say
+from .output import say_detail
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
@@ -101,7 +101,7 @@ def fit_default_clusters(options: "ClusteringOptions", count: int) -> "Clusterin
     if source is not ParameterSource.DEFAULT or count >= options.clusters:
         return options
     clusters = max(1, count // LEAST_POINTS_PER_CLUSTER)
-    say(
+    say_detail(
         f"using --clusters {clusters}, because the default of {options.clusters} is more than the number of images"
     )
     return replace(options, clusters=clusters)

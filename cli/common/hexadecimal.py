@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ...node.client.base.hash_parsing import HASH_DIGITS, hash_fault, parse_hash
 from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
 
 HASH_BYTES: Final = HASH_DIGITS // 2
 
@@ -17,6 +21,17 @@ def read_hash(what: str, text: str) -> bytes:
     if digest is None:
         raise UsageError(f"{what} must be {HASH_DIGITS} hex digits, not {text[:80]!r}: {hash_fault(text)}")
     return digest
+
+
+def batch_id_of(text: str, api: str, data_dir: DataDir) -> str:
+    """Return the batch's id in hex if `text` is a link, and otherwise `text`. The node must be on the link's network."""
+    from ...media.dataset.link import is_web_address
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.base.links import linked_batch_id, read_link
+
+    if not is_web_address(text):
+        return text
+    return ask_node(api, data_dir, partial(linked_batch_id, link=read_link(text))).hex()
 
 
 def hash_unless_file(text: str) -> bytes | None:

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...media.system.trial_hint import QUICK_WAY
+from ...media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
 from ...node.client.base.hash_parsing import parse_hash
-from ..errors import UsageError
+from ..errors import UsageError, changed_command
 from .hexadecimal import read_hash
-from .output import say
+from .output import say, say_detail
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variable
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable
+NO_KEY: Final = "a key is needed to sign the batch"
 MAX_PASSPHRASE_BYTES: Final = 1_023
 PUBLIC_KEY_DIGITS: Final = 64
 _MISTYPED_DIGITS_MIN: Final = 32
@@ -96,12 +97,16 @@ class Passphrases:
 
 def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
     if not sys.stdin.isatty():
+        what, context = text[0].lower() + text[1:], click.get_current_context(silent=True)
+        option = f"--{variable.removeprefix('FACECHAIN_').lower().replace('_', '-')}-file"
+        if twice and context is not None and "no_passphrase" in context.params:
+            raise UsageError(
+                f"the {what} is needed, but neither {variable} nor {option} gives it, and there is no terminal",
+                advice=f"for a key without a passphrase, {changed_command({'--no-passphrase': None})}",
+            )
         raise UsageError(
-            f"the {text[0].lower() + text[1:]} is needed, and there is no terminal to ask for it",
-            advice=(
-                f"set {variable}, or name a file with "
-                f"--{variable.removeprefix('FACECHAIN_').lower().replace('_', '-')}-file"
-            ),
+            f"the {what} is needed, and there is no terminal to ask for it",
+            advice=f"set {variable}, or name a file with {option}",
         )
     answer: str = click.prompt(text, hide_input=True, confirmation_prompt=twice, err=True)
     return _checked(answer.encode(), "the terminal")
@@ -152,43 +157,33 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     return info
 
 
-def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
-    """Return the key that signs a batch without --key: the one that the settings publish with, or the only one.
+def default_key(data_dir: DataDir) -> str:
+    """Return the key that signs a batch without --key. Raises UsageError if there is no `usual_key`."""
+    key = usual_key(data_dir)
+    if key is None:
+        raise UsageError(NO_KEY, advice="name it with --key")
+    say_detail(f"signing with the key {key} in {data_dir.root}")
+    return key
 
-    If there is neither, the UsageError also offers the option `other_way`.
-    """
+
+def usual_key(data_dir: DataDir) -> str | None:
+    """Return the key that the settings publish with, or else the only key, or else a test network's producer."""
+    from ...node.keys.keystore import Keystore
     from ...node.settings.config import SettingsError, publishing_key
+    from ...node.settings.genesis_file import read_genesis
 
+    names = Keystore(data_dir.keys).names()
     try:
-        return publishing_key(data_dir) or only_key(data_dir, other_way=other_way)
+        if key := publishing_key(data_dir):
+            return key
     except SettingsError:
-        with suppress(UsageError):  # with a single key, the node's settings do not matter
-            return only_key(data_dir)
-        raise
-
-
-def only_key(data_dir: DataDir, *, other_way: str = "") -> str:
-    """Return the name of the data directory's only key, and say so. Raises UsageError if it has none or several."""
-    from ...node.keys.keystore import Keystore
-
-    names = Keystore(data_dir.keys).names()
-    if len(names) != 1:
-        options = f"--key, or add {other_way}" if other_way else "--key"
-        raise UsageError(
-            "a key is needed to sign the batch", advice=f"name it with {options}; {available_keys(data_dir)}"
-        )
-    say(f"signing with {names[0]}, the only key in {data_dir.root}")
-    return names[0]
-
-
-def available_keys(data_dir: DataDir) -> str:
-    """Name the keys of the data directory, for the error about a missing --key."""
-    from ...node.keys.keystore import Keystore
-
-    names = Keystore(data_dir.keys).names()
-    if not names:
-        return f"{data_dir.root} has no key, so create one with `facechain key new NAME`; {QUICK_WAY}"
-    return f"{data_dir.root} has the key{'s' * (len(names) > 1)} {', '.join(names)}"
+        if len(names) != 1:  # with a single key, the node's settings do not matter
+            raise
+    if len(names) == 1:
+        return names[0]
+    if TRIAL_KEY not in names or not data_dir.genesis_file.exists():
+        return None
+    return TRIAL_KEY if read_genesis(data_dir.genesis_file).name == TRIAL_NETWORK else None
 
 
 def public_key(data_dir: DataDir, text: str) -> bytes:

@@ -281,7 +281,7 @@ def verbose_option(command: Command) -> Command:
         "--verbose",
         "-v",
         is_flag=True,
-        help="Also show every check, and what the registration does not state.",
+        help="Show the whole registration, every check and each image.",
     )(command)
 
 

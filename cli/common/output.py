@@ -48,6 +48,18 @@ def say(line: str) -> None:
     click.echo(for_stderr(line), file=sys.stderr, err=True)
 
 
+def say_detail(line: str) -> None:
+    """Print a message on stderr that a command with the option --verbose shows only if that is given."""
+    context = click.get_current_context(silent=True)
+    if context is None or context.params.get("verbose", True):
+        say(line)
+
+
+def say_command(line: str) -> None:
+    """Print a message on stderr that ends with a command. It is never wrapped, so that the command can be copied."""
+    click.echo(escaped(line), file=sys.stderr, err=True)
+
+
 def notes_at_end() -> Callable[[str], None]:
     """Return a function that prints a note on stderr when the command ends, after its result. Any thread may call it."""
     context = click.get_current_context()

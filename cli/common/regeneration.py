@@ -108,7 +108,7 @@ def regenerate_registered(
     try:
         check_generated(story)
     except CannotRegenerate as error:
-        raise CheckFailedError(error.message, advice=CANNOT_REGENERATE) from error
+        raise CheckFailedError(f"{error.message}; {CANNOT_REGENERATE}") from error
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
     return _Generators(means).regenerate(story, seed, story.record, image)
 
@@ -160,8 +160,8 @@ class _Generators:
             return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
         except OtherModelError as error:
             raise UsageError(
-                error.message,
-                advice=f"pass the one with SHA-256 {registered.model.hex()} as --generator; {CANNOT_REGENERATE}",
+                f"{error.message}; {CANNOT_REGENERATE}",
+                advice=f"pass the one with SHA-256 {registered.model.hex()} as --generator",
             ) from error
 
     def compare(
@@ -225,7 +225,7 @@ def _seed(story: Provenance, given: str | None, *, api: str, data_dir: DataDir) 
     try:
         return checked_seed(story, seed)
     except CannotRegenerate as error:
-        raise UsageError(error.message, advice=f"{error.hint}; {CANNOT_REGENERATE}") from error
+        raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=error.hint) from error
 
 
 def _parsed_seed(text: str | None) -> bytes | None:

@@ -19,5 +19,5 @@ title_option = click.option(
     help=f"Name of the batch, public for ever even if the batch is private. At most {TITLE_CHARACTERS_MAX} characters.",
 )
 verbose_receipt_option = click.option(
-    "--verbose", "-v", is_flag=True, help="Also show the other hashes, such as the id of each stage and part."
+    "--verbose", "-v", is_flag=True, help="Show all details, such as the id of each stage and part."
 )

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ...media.dataset.link import is_web_address
 from ...node.client.submitting.statement_signing import Author
 from ...node.settings.data_dir import known_network
 from ..errors import CommandError
-from .hexadecimal import hash_unless_file
+from .hexadecimal import batch_id_of, hash_unless_file
 from .key_files_and_passphrases import Passphrases, open_key
 from .options import bundle_options, signing_options
 from .output import emit, facts, say
@@ -56,6 +57,12 @@ class Signing:
         from ...node.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, action)
+
+    def read_target(self, text: str) -> WithdrawalTarget:
+        """Parse the argument that says what to withdraw, erase or reinstate, which may also be a batch's link."""
+        if not is_web_address(text):
+            return read_target(text)
+        return replace(read_target(batch_id_of(text, self.api, self.data_dir)), is_whole_batch=True)
 
     def submit(self, what: str, kind: Kind, payload: AnyPayload, *, author: LedgerKey | None = None) -> None:
         """Sign a statement, submit it to the node, and print its id under the label `what`.

@@ -9,7 +9,7 @@ import click
 
 from ...media.watermark.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
-from ..common.hexadecimal import read_hash
+from ..common.hexadecimal import batch_id_of, read_hash
 from ..common.options import (
     api_option,
     data_dir_option,
@@ -77,7 +77,7 @@ def compliance(
 ) -> int:
     """Check a batch against the EU's Code of Practice on marking.
 
-    BATCH is an id as `facechain submit` prints it. The command verifies its registration, examines a sample
+    BATCH is a batch's link or id. The command verifies its registration, examines a sample
     of its images, and reports on each measure of the Code. A batch whose files are not published needs
     --images. A measure that is met only with a self-made certificate or at a private address is shown as
     "trial only", which does not change the exit code.
@@ -89,7 +89,7 @@ def compliance(
     """
     import c2pa  # noqa: F401 - report a missing extra before contacting the node
 
-    digest = read_hash("BATCH", batch)
+    digest = read_hash("BATCH", batch_id_of(batch, api, data_dir))
     with node_client(api, data_dir, trust_network) as node:
         report = node.compliance(
             digest,

@@ -23,9 +23,11 @@ from ...consensus.audit.revocation import Cause, Reason
 from ...media.dataset.title import title_of
 from ...media.verdict.sentence_formatting import sentence, short, short_hashes
 from ...node.client.auditing.image.audit import Audit, AuditedRegistration, Result
+from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
 from ..common.output import columns, facts
 from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
+from .short_texts import author_text, date_text
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
@@ -49,6 +51,7 @@ _EMPTY_VALUES: Final = (NONE, NONE_SHOWN, _NO_RECORD, _NO_CHECKPOINT, "no")
 ONLY_A_CLAIM: Final = (
     "The ledger proves who made this claim and when. It does not prove that the claim is true."
 )
+_MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the image has none."
 _TECHNICAL_DATA_DETAILS: Final = frozenset({"heldout_images", "heldout_share", "resizer", "training_images"})
 """The details of a data set's stage that only --json shows."""
 
@@ -288,11 +291,13 @@ def _is_covered(story: Provenance) -> bool:
     return story.checkpoint_height is not None and story.checkpoint_height >= story.height
 
 
-def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief: bool = False) -> list[str]:
+def audit_lines(
+    audit: Audit, *, trust_option: str = "--trust-network", is_brief: bool = False, is_offline: bool = False
+) -> list[str]:
     """Return the result of auditing an image as text lines.
 
     `trust_option` is the command-line option that the text suggests for naming the network to trust. With
-    `is_brief`, rows without content and the checks that passed are left out.
+    `is_brief`, rows without content and the checks that passed are left out, and a verified image gets only a few.
     """
     first = plain_headline(headline(audit))
     if audit.primary is not None and audit.primary.story is not None:
@@ -316,6 +321,13 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief
     claim = audit.primary
     if claim is None:
         return lines
+    if is_brief and audit.result is Result.VERIFIED and claim.story is not None:
+        if claim.story.attested_keys is None:
+            lines.append(_MAY_BE_WITHDRAWN)
+        elif is_offline and claim.judged is not None:
+            lines.append(offline_line(claim.judged.as_of_ms))
+        lines += facts(_brief_image_rows(audit, claim.story))
+        return [*lines, *_other_registrations(audit)]
     if claim.story is not None:
         trust = _trust(trust_option, is_trusted=audit.network_trusted)
         rows = (
@@ -325,24 +337,66 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network", is_brief
         )
         lines += ["", *(_known_facts(rows) if is_brief else facts(rows))]
     lines += ["", *verdict_lines(claim.verdict, is_brief=is_brief)]
-    others = [item for item in audit.claims if item is not claim]
-    if others:
-        lines += [
-            "",
-            (
-                f"Other registrations of the same pixels: {len(others)}. The oldest is listed first, "
-                "which does not prove authorship."
-            ),
-        ]
-        lines += columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
-    return lines
+    return [*lines, *_other_registrations(audit)]
+
+
+def _other_registrations(audit: Audit) -> Iterator[str]:
+    if others := [item for item in audit.claims if item is not audit.primary]:
+        yield ""
+        yield (
+            f"Other registrations of the same pixels: {len(others)}. The oldest is listed first, "
+            "which does not prove authorship."
+        )
+        yield from columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
+
+
+def offline_line(as_of_ms: int) -> str:
+    """Return the line that says what a proof file cannot know."""
+    return f"The proof is as of {date_text(as_of_ms)}. It does not cover later withdrawals."
+
+
+def brief_rows(
+    stories: Sequence[Provenance], *, batch: bytes | None, is_trusted: bool
+) -> Iterator[tuple[str, object]]:
+    """Yield the authors, the title and the terms of verified registrations, and any warning about their stages."""
+    # The start of a key could be imitated, so an author without a name gets the whole key.
+    authors = (
+        author_text(story.author, story.author_name) if story.author_name else f"key {story.author.hex()}"
+        for story in stories
+    )
+    yield from (("author", author) for author in dict.fromkeys(authors))
+    if batch is not None:
+        title = title_of(stories[0])
+        yield "batch", batch.hex()[:SHORT_ID_DIGITS] + (f' "{title}"' if title else "")
+    yield from dict.fromkeys(("terms", registered_terms(story) or "not stated") for story in stories)
+    yield from dict.fromkeys(
+        (fact.stage.stage_type.label, _stage_line(fact, story.author))
+        for story in stories
+        for fact in story.stages
+        if fact.retractions or epsilon_warning(dict(fact.stage.details))
+    )
+    if stories and not is_trusted:
+        yield "network", f"{stories[0].network_name} {stories[0].network_id.hex()} (not confirmed)"
+
+
+def _brief_image_rows(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
+    from ...media.marks.generator_model import model_label, version_in
+
+    author, *others = brief_rows([story], batch=story.batch, is_trusted=audit.network_trusted)
+    yield author
+    yield "date", date_text(story.not_after_ms)
+    if story.model is not None and story.has_replaced_faces:
+        yield "review", describe_review(story.model.stage.details, story.record.pixel_hash)
+    elif story.model is not None:
+        yield "model", model_label(story.model.stage.name, version_in(story.model.stage))
+    yield from others
 
 
 def _known_facts(rows: Sequence[tuple[str, object]]) -> list[str]:
     """Format the rows that say something. That the node could have hidden a withdrawal is said in a sentence."""
     lines = facts(row for row in rows if row[1] not in _EMPTY_VALUES)
     if ("withdrawn", NONE_SHOWN) in rows:
-        lines += ["", "The node showed no withdrawal, but did not prove that the image has none."]
+        lines += ["", _MAY_BE_WITHDRAWN]
     return lines
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.audit.model_terms import registered_terms
@@ -14,22 +14,31 @@ from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.data_set.results import BatchAudit
 from ...node.client.auditing.image.bulk_audit import ImageProblem
 from ..common.output import facts
-from .audit import ONLY_A_CLAIM, batch_rows, remedy_lines
+from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, offline_line, remedy_lines
 from .bulk_audit_lines import printable_name
 from .data_set_statements import (
     EXACT,
+    FROM_LINK,
     HASHES_PROVEN,
+    NOT_EXACT,
     ONLY_FROM_LINK,
+    WITHDRAWALS_UNPROVEN,
+    brief_proof_lines,
     cause_rows,
     completeness,
     fault_rows,
     files_json,
     found_images_proven,
-    images_text,
+    found_images_proven_briefly,
     label_lines,
     labels_text,
     names_text,
     proof_lines,
+)
+from .short_texts import images_text
+
+_NO_FILES: Final = (
+    "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
 
 
@@ -83,8 +92,44 @@ def batch_lines(found: BatchAudit) -> list[str]:
     )
     lines += ["", *facts((*_count_rows(found), *registration))]
     if not found.withdrawals_proven:
-        lines += ["", "Withdrawals of single images rest on the node's word."]
+        lines += ["", WITHDRAWALS_UNPROVEN]
     return lines
+
+
+def is_plain_success(found: BatchAudit) -> bool:
+    """Return whether a batch's audit found nothing that needs the whole report."""
+    has_remarks = found.problems or found.causes or found.is_misnamed or found.batch.reasons
+    return found.result is Result.VERIFIED and not has_remarks
+
+
+def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
+    """Return the short report on a batch that passed: what is proven and what is not, its author and its terms."""
+    is_inexact = found.folder is not None and found.are_contents_proven and not found.is_exact
+    proven = found_images_proven_briefly(found.proven) if is_inexact else _proven(found)
+    lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
+    if is_inexact:
+        lines.append(NOT_EXACT)
+    if found.folder is None:
+        lines.append(_NO_FILES)
+    elif found.excused or found.is_exact:
+        lines.append(_completeness(found))
+    if found.network_from_link:
+        lines.append(FROM_LINK)
+    if not found.withdrawals_proven:
+        lines.append(WITHDRAWALS_UNPROVEN)
+    elif is_offline:
+        lines.append(offline_line(min(part.claim.as_of_ms for part in found.batch.parts)))
+    stories = [part.provenance for part in found.batch.parts]
+    return [*lines, *facts(brief_rows(stories, batch=found.batch.id, is_trusted=found.network_trusted))]
+
+
+def _completeness(found: BatchAudit) -> str:
+    return completeness(
+        present=found.registered - found.excused - found.missing,
+        registered=found.registered,
+        excused=found.excused,
+        is_signed=found.withdrawals_proven,
+    )
 
 
 def _headline(found: BatchAudit) -> str:
@@ -129,17 +174,12 @@ def _statements(found: BatchAudit) -> Iterator[str]:
         yield ONLY_A_CLAIM
     yield from proof_lines(found, proven=_proven(found))
     if found.folder is None:
-        yield "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
+        yield _NO_FILES
         return
     if found.are_contents_proven and not found.is_exact:
         yield f"Not exact: {printable_name(str(found.why_not_exact))}."
     yield from label_lines(found.labels)
-    yield completeness(
-        present=found.registered - found.excused - found.missing,
-        registered=found.registered,
-        excused=found.excused,
-        is_signed=found.withdrawals_proven,
-    )
+    yield _completeness(found)
     if found.moved:
         yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
     if (

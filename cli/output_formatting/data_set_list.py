@@ -1,25 +1,64 @@
-"""Formats the entries of `facechain list`. Each text from the node has a line of its own, so none can pose as another."""
+"""Formats the entries of `facechain list`. No text from the node starts a line, so none can pose as an entry."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
+from ...consensus.audit.not_found_reliability import format_iso_time
 from ...media.dataset.download_size import rounded_size
+from ..common.output import columns
 from ..terminal_text import wrapped
+from .short_texts import author_text, date_text, images_text
 
 if TYPE_CHECKING:
     from ...node.client.base.data_set_listing import ListedDataSet
 
 
-def data_set_lines(entries: Iterable[ListedDataSet], *, with_links: bool) -> Iterator[str]:
+_TERMS_CHARACTERS_MAX: Final = 30
+
+
+def data_set_lines(entries: Sequence[ListedDataSet], *, with_links: bool) -> list[str]:
+    """Return a line for each data set. It ends with the link if the id is not enough to fetch the data set."""
+    rows = [
+        (
+            entry.short_id,
+            date_text(entry.time_ms),
+            _images(entry),
+            " ".join(author_text(entry.author, entry.author_name).split()),
+            _short_terms(entry.terms),
+            _marked_title(entry) + (" (pruned on this node)" if entry.pruned else ""),
+            entry.link if with_links or _is_repeated(entry) else "",
+        )
+        for entry in entries
+    ]
+    return columns(rows[0], rows[1:]) if rows else []
+
+
+def _images(entry: ListedDataSet) -> str:
+    is_partial = entry.removed_images and entry.result != "withdrawn"
+    return (f"{entry.images - entry.removed_images:,} of " if is_partial else "") + images_text(entry.images)
+
+
+def _short_terms(terms: str | None) -> str:
+    """Return the first clause of the terms. An ellipsis shows that they go on."""
+    whole = " ".join((terms or "no terms stated").split())
+    start = re.split(r"[:;,] ", whole)[0][:_TERMS_CHARACTERS_MAX]
+    return whole if start == whole else f"{start}…"
+
+
+def _marked_title(entry: ListedDataSet) -> str:
+    title = "(no title)" if entry.title is None else f'"{entry.title}"'
+    return title if entry.result == "verified" else f"{entry.result.upper()}: {title}"
+
+
+def data_set_paragraphs(entries: Iterable[ListedDataSet], *, with_links: bool) -> Iterator[str]:
     """Yield a paragraph for each data set."""
     for number, entry in enumerate(entries):
         if number:
             yield ""
-        title = "(no title)" if entry.title is None else f'"{entry.title}"'
-        mark = "" if entry.result == "verified" else f"{entry.result.upper()}: "
-        yield from wrapped(f"{entry.short_id}  {mark}{title}")
+        yield from wrapped(f"{entry.short_id}  {_marked_title(entry)}")
         for name, value in _facts(entry):
             yield from wrapped(f"  {name:<10}  {' '.join(value.split())}")
         if with_links or _is_repeated(entry):
@@ -33,6 +72,7 @@ def _is_repeated(entry: ListedDataSet) -> bool:
 def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
     key = f"key {entry.author.hex()[:12]}"
     yield "author", f"{entry.author_name} ({key})" if entry.author_name else key
+    yield "date", format_iso_time(entry.time_ms)
     yield "model", entry.model or "not stated"
     pixels = "various sizes" if entry.width is None else f"{entry.width}x{entry.height_pixels} pixels"
     size = (

@@ -7,18 +7,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
 from ...node.client.auditing.image.regenerator import NOT_SAMPLED
+from .audit import ONLY_A_CLAIM
 from .bulk_audit_lines import printable_name
+from .short_texts import images_text
 
 if TYPE_CHECKING:
     from ...media.dataset.card_check import CardCheck
     from ...node.client.auditing.data_set.label_comparison import LabelCheck
     from ...node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
+FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
 ONLY_FROM_LINK: Final = (
-    "The network, and so the author's name, is known only from the link. To confirm them, give a genesis file "
-    "that you trust with --trust-network."
+    f"{FROM_LINK} To confirm them, give a genesis file that you trust with --trust-network."
 )
-
+NOT_EXACT: Final = "Not exact: other programs may read more from these files. --verbose says what to do."
+WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
 EXACT: Final = f"Proven: the data set holds no photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
@@ -56,6 +59,22 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
         yield "A match with this generator does not rule out a photograph, because a generator can store one."
     if found.card is not None and found.card.changed_terms is not None:
         yield f"Caution: {found.card.changed_terms}."
+
+
+def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
+    """Yield what is proven and what is not, a line for each. `proven` is the sentence on the images, if all are."""
+    yield proven or ONLY_A_CLAIM
+    yield from proof_lines(found, proven=None)
+    unchecked_labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
+    others = [*(found.not_compared if proven else ()), *(f"the label {name}" for name in unchecked_labels)]
+    if others:
+        yield f"Not compared: {names_text(others)}."
+
+
+def found_images_proven_briefly(count: int) -> str:
+    """Say in one line what is proven about a data set that is not exact."""
+    which = "the image that was found" if count == 1 else f"the {count:,} images that were found"
+    return f"Proven: for {which}, this machine generated the same pixels."
 
 
 def label_lines(labels: LabelCheck | None) -> Iterator[str]:
@@ -134,8 +153,3 @@ def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
 def names_text(names: Sequence[str]) -> str:
     """Join the names of files for a line of text."""
     return printable_name(join_names(names))
-
-
-def images_text(count: int) -> str:
-    """Return a number of images in words, such as "1 image"."""
-    return f"{count:,} image{'' if count == 1 else 's'}"

@@ -10,20 +10,25 @@ from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
 from ...node.client.base.errors import ExitCode
 from ..common.output import facts
-from .audit import ONLY_A_CLAIM, batch_rows
+from .audit import ONLY_A_CLAIM, batch_rows, brief_rows
 from .data_set_statements import (
+    FROM_LINK,
+    NOT_EXACT,
     ONLY_FROM_LINK,
+    WITHDRAWALS_UNPROVEN,
+    brief_proof_lines,
     cause_rows,
     completeness,
     fault_rows,
     files_json,
     found_images_proven,
-    images_text,
+    found_images_proven_briefly,
     label_lines,
     labels_text,
     names_text,
     proof_lines,
 )
+from .short_texts import images_text
 
 if TYPE_CHECKING:
     from ...node.client.auditing.data_set.results import BatchShare, LooseAudit
@@ -96,8 +101,37 @@ def loose_lines(found: LooseAudit) -> list[str]:
             *facts(rows),
         ]
     if found.unnamed_parts:
-        lines += ["", f"The images are from {found.unnamed_parts:,} more batches, which --out names."]
+        lines += ["", _more_batches(found)]
     return lines
+
+
+def is_plain_success(found: LooseAudit) -> bool:
+    """Return whether the audit of loose images found nothing that needs the whole report."""
+    return bool(found.images) and found.exit_code is ExitCode.OK and not found.causes
+
+
+def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
+    """Return the short report on images that passed: what is proven and what is not, their authors and terms."""
+    proven = found_images_proven_briefly(found.proven) if found.is_proven else None
+    lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
+    if found.is_proven:
+        lines.append(NOT_EXACT)
+    only = found.shares[0] if len(found.shares) == 1 else None
+    if only is not None and not only.is_complete:
+        lines.append(_completeness(only))
+    if any(share.network_from_link for share in found.shares):
+        lines.append(FROM_LINK)
+    if is_offline:
+        lines.append(WITHDRAWALS_UNPROVEN)
+    if found.unnamed_parts:
+        lines.append(_more_batches(found))
+    stories = [part.provenance for share in found.shares for part in share.batch.parts]
+    batch = None if only is None else only.batch.id
+    return [*lines, *facts(brief_rows(stories, batch=batch, is_trusted=found.network_trusted))]
+
+
+def _more_batches(found: LooseAudit) -> str:
+    return f"The images are from {found.unnamed_parts:,} more batches, which --out names."
 
 
 def _result(found: LooseAudit) -> str:

@@ -5,15 +5,21 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from ...media.verdict.sentence_formatting import sentence
 from ...node.client.base.links import is_local_link
 from ...node.client.submitting.upload_result import UploadState
 from ..common.output import columns, facts
+from .short_texts import author_text, images_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
+    from pathlib import Path
 
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
+_LOCAL_LINK: Final = (
+    "the link works on this machine only, until the node's setting public_url has a public address"
+)
 _PUBLISHED_AS: Final = {
     "published": "public: anyone may get the images",
     "unpublished": "unpublished: the hashes are public, and no node serves the images",
@@ -23,27 +29,54 @@ _PUBLISHED_AS: Final = {
 
 
 def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
-    """Return the receipt of a batch as lines of text, which end with its link and the command to fetch it.
+    """Return the receipt of a batch as lines of text: in brief, or with `verbose` or a missing statement in full."""
+    if not (verbose or receipt.missing):
+        return brief_receipt_lines(receipt)
+    return [*_statement_table(receipt), "", *facts(_facts(receipt)), *_how_to_fetch(receipt)]
 
-    With `verbose`, a table of all statements comes first. It is also shown if a statement is missing, and for an
-    encrypted batch of several parts, because viewers open it part by part.
-    """
-    lines = [*facts(_facts(receipt)), *_how_to_fetch(receipt)]
-    if not (verbose or receipt.missing or (receipt.publication == "encrypted" and len(receipt.parts) > 1)):
-        return lines
+
+def brief_receipt_lines(
+    receipt: SubmissionReceipt, *, folder: Path | None = None, rows: Iterable[tuple[str, object]] = ()
+) -> list[str]:
+    """Return what became of a batch, by whom it is, and its link. `rows` are shown before the link."""
+    is_public = receipt.publication == "published"
+    has_files = not receipt.upload.failed and (receipt.upload.sent or receipt.can_regenerate)
+    word = "PUBLISHED" if is_public and has_files else "REGISTERED"
+    first = f"{word if receipt.confirmations else 'SUBMITTED'}: {images_text(receipt.images)}"
+    first += "" if folder is None else f" from the folder {folder}"
+    first += "" if receipt.confirmations else ", waiting for a block"
+    first += " (submitted before)" if receipt.is_resubmission else ""
+    shown: list[tuple[str, object]] = [] if receipt.title is None else [("title", receipt.title)]
+    shown += [("author", author_text(receipt.author, receipt.author_name)), *rows]
+    if is_public and not has_files:
+        shown.append(("files", "not all uploaded, so the batch cannot be fetched yet"))
+    elif receipt.publication is not None and not is_public:
+        shown.append(("files", _PUBLISHED_AS[receipt.publication]))
+    if receipt.link is not None:
+        shown.append(("link", receipt.link))
+    elif receipt.batch is not None:
+        shown.append(("batch", receipt.batch.hex()))
+    lines = [first, *facts(shown)]
+    if is_public and receipt.link is not None and is_local_link(receipt.link):
+        lines.append(sentence(_LOCAL_LINK))
+    if receipt.publication == "encrypted" and len(receipt.parts) > 1:  # viewers open it part by part
+        lines += facts((part.label, (part.id or b"").hex()) for part in receipt.parts)
+    return lines
+
+
+def _statement_table(receipt: SubmissionReceipt) -> list[str]:
     table = [
         (item.label, item.level, "" if item.height is None else str(item.height), (item.id or b"").hex())
         for item in (*receipt.stages, *receipt.parts)
     ]
-    return [*columns(("STATEMENT", "RECEIPT", "BLOCK", "ID"), table), "", *lines]
+    return columns(("STATEMENT", "RECEIPT", "BLOCK", "ID"), table)
 
 
 def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     upload = receipt.upload
     if receipt.title is not None:
-        key = f"key {receipt.author.hex()[:12]}…"
         yield "title", receipt.title
-        yield "author", key if receipt.author_name is None else f"{receipt.author_name} ({key})"
+        yield "author", author_text(receipt.author, receipt.author_name)
     if receipt.batch is not None:
         yield "batch", receipt.batch.hex()
     yield "images", receipt.images
@@ -62,10 +95,7 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     if receipt.link is not None:
         yield "link", receipt.link
         if is_local_link(receipt.link):
-            yield (
-                "note",
-                "the link works on this machine only, until the node's setting public_url has a public address",
-            )
+            yield "note", _LOCAL_LINK
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:

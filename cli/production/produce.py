@@ -13,7 +13,7 @@ from ..common.clustering_options import clustering_options, fit_default_clusters
 from ..common.declared_model_options import model_options
 from ..common.final_wait import Wait, await_final, final_wait_options
 from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
-from ..common.generator_options import batch_seed, report_ingest_statistics, seed_option
+from ..common.generator_options import batch_seed, seed_option
 from ..common.key_files_and_passphrases import default_key, ledger_key_info
 from ..common.options import (
     LongNameOption,
@@ -26,16 +26,18 @@ from ..common.options import (
     passphrase_file_option,
     path_option,
 )
-from ..common.output import emit, facts, plain, say
+from ..common.output import emit, facts, plain, say, say_detail
 from ..common.progress import bars
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.stop_signals import until_stopped
 from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
 from ..common.submit_options import title_option, verbose_receipt_option
+from ..common.unused_names import unused_name
 from ..common.watermark_options import WatermarkCommand, watermark_options
-from ..errors import UsageError
+from ..errors import UsageError, changed_command
 from ..help_pages import USUAL
-from ..output_formatting.submission import receipt_lines
+from ..output_formatting.short_texts import images_text
+from ..output_formatting.submission import brief_receipt_lines, receipt_lines
 from .image_source import SourceOptions
 from .producer_node import Schedule, check_model, open_delivery, run_rounds, schedule_options
 
@@ -61,6 +63,7 @@ if TYPE_CHECKING:
 STORE_FOLDER = "images"
 CLUSTERING_SEED = "0"
 """Seeds the clustering of a batch that has no seed of its own, as it does by default in `facechain cluster`."""
+_NAME_REFERENCE = "name the training set with --reference FACES"
 GUESSABLE_SEED = (
     "this --seed can be guessed. The chain shows a hash of the seed, so anyone can test guesses, and then "
     "generate all images of this private batch if they have the generator. Leave out --seed to get a random one"
@@ -83,12 +86,10 @@ class _FilterOptions:
     def __post_init__(self) -> None:
         if self.faces is None and self.filter_kind != "pixels":
             raise UsageError(
-                f"--filter {self.filter_kind} has no faces to compare with. Name the training set with --reference FACES."
+                f"--filter {self.filter_kind} has no faces to compare with", advice=_NAME_REFERENCE
             )
         if self.recognizer is not None and self.faces is None:
-            raise UsageError(
-                "--recognizer has no faces to compare with. Name the training set with --reference FACES."
-            )
+            raise UsageError("--recognizer has no faces to compare with", advice=_NAME_REFERENCE)
         if self.recognizer is not None and self.filter_kind != "pixels":
             raise UsageError("--recognizer takes the place of --filter face", advice="give only one of them")
 
@@ -175,18 +176,18 @@ class _ProducerOptions:
             "--title",
             "--generator",
             "--count",
+            "--with",
+            "--per-person",
+            "--variety",
             "--out",
             "--key",
             "--wait",
             "--submit",
             "--seed",
-            "--device",
         ],
         "Keep running": ["--every", "--batches", "--keep"],
         "Generator": [
-            "--per-person",
-            "--with",
-            "--variety",
+            "--device",
             "--first",
             "--checkpoint",
             "--micro-batch",
@@ -237,9 +238,9 @@ class _ProducerOptions:
         ],
     },
     epilog=examples(
-        "facechain produce --generator portraits --title 'Test people' --wait final",
-        "facechain produce --generator portraits --every 10m --no-objects --out batches/ --key alice",
-        "facechain produce --images faces/ --model my-model --mark --out batch/ --key alice",
+        "facechain produce --generator portraits --title 'Test people' --count 100 --wait 1",
+        "facechain produce --generator portraits --every 10m --no-objects --out batches/",
+        "facechain produce --images faces/ --model my-model --mark --out batch/",
     ),
 )
 @click.option(
@@ -253,7 +254,7 @@ class _ProducerOptions:
     type=click.IntRange(0),
     default=0,
     help="Generator index at which to start. To add new people to a batch, give its --seed and the 'next first' that "
-    "it printed.",
+    "--verbose or --json showed.",
 )
 @path_option(
     "--out",
@@ -380,7 +381,7 @@ class _ProducerOptions:
     default=None,
     metavar="NAME",
     envvar="FACECHAIN_KEY",
-    help="Key to sign with: its name, or the path of a key file. [default: a single server's publisher, or the only key]",
+    help="Key to sign with: its name, or the path of a key file. [default: the only key, or the one that publishes]",
 )
 @passphrase_file_option
 @api_option
@@ -418,7 +419,7 @@ def produce(
     asked, receipt = making.asked, None
     out = _folder_of_title(asked.title) if out is None else out
     if submit and key is None:
-        key = default_key(target.data_dir, other_way="--no-submit")
+        key = default_key(target.data_dir)
     _check_options(asked, submit=submit, key=key, data_dir=target.data_dir)
     given = {
         "--seed": asked.seed is not None,
@@ -459,9 +460,15 @@ def _folder_of_title(title: str | None) -> Path:
     from ...node.client.base.title_folders import folder_of_title
 
     if title is None:
-        raise UsageError("the batch has no folder", advice="add --title TEXT, or --out FOLDER")
+        raise UsageError(
+            "the batch has no folder, because neither --out nor --title is given",
+            advice=changed_command({"--out": unused_name("faces")}),
+        )
     if (name := folder_of_title(title)) is None:
-        raise UsageError(f"no folder can be named after the title {title!r}", advice="add --out FOLDER")
+        raise UsageError(
+            f"no folder can be named after the title {title!r}",
+            advice=changed_command({"--out": unused_name("faces")}),
+        )
     return Path(name)
 
 
@@ -542,16 +549,26 @@ def _warn(producer: "BatchProducer") -> list[str]:
         [GUESSABLE_SEED] if producer.has_seed and not (options.public or options.is_seed_random) else []
     )
     if reference is None or producer.release_filter is None:
-        say(
-            "no --reference is given, so the faces are not compared with real people: the batch will name no "
-            "release filter"
+        # Only the built-in generators have a card that says how close their faces come to real ones.
+        (say_detail if _is_built_in(producer) else say)(
+            "no --reference is given, so the faces are not compared with real people"
         )
     else:
-        report_ingest_statistics(reference.path.name, producer.release_filter.census)
+        census = producer.release_filter.census
+        for line in census.lines():
+            (say if census.left_out or census.remarks else say_detail)(f"{reference.path.name}: {line}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
     for warning in warnings:
         say(f"warning: {warning}")
     return warnings
+
+
+def _is_built_in(producer: "BatchProducer") -> bool:
+    from ...consensus.audit.model_terms import CELEBA_GENERATORS
+    from ...media.portraits.recipe import PORTRAITS_SHA256
+
+    generator = producer.source.generator
+    return generator is not None and generator.digest.hex() in {*CELEBA_GENERATORS, PORTRAITS_SHA256.hex()}
 
 
 def _seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> str | None:
@@ -622,28 +639,53 @@ def _report(
         "next_first": batch.next_first,
         "device": batch.device,
     }
-    labels = {"batch": "folder", "filter": "release filter"}
-    shown = result | {"withheld": batch.withheld or None}
-    shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
-    result["published_labels"] = batch.published_labels
-    seed = "the same seed"
-    if receipt is not None and producer.description.options.public and not verbose:
-        shown["seed"], seed = None, "the seed in batch.json"
-    if batch.next_first is not None:
-        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with {seed})"
-    lines = facts(
-        (labels.get(name, name.replace("_", " ")), text)
-        for name, text in shown.items()
-        if text is not None and (has_watermarks or name != "without_watermark")
+    lines = (
+        _full_lines(producer, batch, receipt, result) if verbose else _brief_lines(producer, batch, receipt)
     )
+    result["published_labels"] = batch.published_labels
     if receipt is not None:
         result["receipt"] = receipt.to_json()
-        lines += ["", *receipt_lines(receipt, verbose=verbose)]
     result["title"] = producer.description.options.title if receipt is None else receipt.title
     result["link"] = None if receipt is None else receipt.link
     result |= {"terms": batch.terms, "seed_file": _seed_file(producer, batch), "warnings": warnings}
     result |= {"blank": batch.blank, "names_file": batch.names_file, "without_face": batch.without_face}
     emit(result, as_json=as_json, lines=lines)
+
+
+def _full_lines(
+    producer: "BatchProducer",
+    batch: "ProducedBatch",
+    receipt: "SubmissionReceipt | None",
+    result: dict[str, object],
+) -> list[str]:
+    shown = result | {"withheld": batch.withheld or None, "terms": batch.terms}
+    shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
+    if batch.next_first is not None:
+        shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"
+    if producer.watermarks is None:
+        del shown["without_watermark"]
+    labels = {"batch": "folder", "filter": "release filter"}
+    rows = ((labels.get(name, name.replace("_", " ")), text) for name, text in shown.items())
+    lines = facts(row for row in rows if row[1] is not None)
+    return lines if receipt is None else [*lines, "", *receipt_lines(receipt, verbose=True)]
+
+
+def _brief_lines(
+    producer: "BatchProducer", batch: "ProducedBatch", receipt: "SubmissionReceipt | None"
+) -> list[str]:
+    rows: list[tuple[str, object]] = [("terms", batch.terms or "not stated")]
+    counts = {
+        "by the release filter": batch.rejected,
+        "as duplicates": batch.duplicates,
+        "in small clusters": batch.withheld,
+    }
+    if left_out := [f"{count:,} {why}" for why, count in counts.items() if count]:
+        rows.append(("dropped", ", ".join(left_out)))
+    if receipt is not None:
+        return brief_receipt_lines(receipt, folder=batch.path, rows=rows)
+    if batch.seed is not None and _seed_file(producer, batch) is None:
+        rows.append(("seed", batch.seed.hex()))
+    return [f"PRODUCED: {images_text(batch.count)} in the folder {batch.path}, not submitted", *facts(rows)]
 
 
 def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir") -> None:

@@ -138,18 +138,19 @@ def audit(
         as_json=as_json,
         subset=subset,
         exact=exact,
+        verbose=verbose,
     )
     if out is not None or exact or is_many(subjects) or run.names_batch(subject):
         return run.with_advice(subjects, partial(run.audit, subjects, out=out, proof=proof))
-    return run.with_advice(subjects, partial(_audit_one, run, subject, proof, verbose=verbose))
+    return run.with_advice(subjects, partial(_audit_one, run, subject, proof))
 
 
-def _audit_one(run: AuditRun, subject: str, proof: Path | None, *, verbose: bool) -> int:
+def _audit_one(run: AuditRun, subject: str, proof: Path | None) -> int:
     result = run_audit(subject, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
     if not result.claims and run.find_batch(subject) is not None:
         return run.audit([subject], out=None, proof=proof)
     result = run.regenerate(result)
     if proof is not None:
         write_proof(result, proof, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
-    emit_report(audit_json(result), as_json=run.as_json, lines=audit_lines(result, is_brief=not verbose))
+    emit_report(audit_json(result), as_json=run.as_json, lines=audit_lines(result, is_brief=not run.verbose))
     return result.result.exit_code

@@ -92,6 +92,7 @@ class AuditRun:
     as_json: bool
     subset: bool = False
     exact: bool = False
+    verbose: bool = False
     _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
     _codes: set[int] = field(default_factory=set)
 
@@ -148,8 +149,15 @@ class AuditRun:
                     advice="give one hash or path on each line",
                 )
             output = AuditOutput(
-                file, out, self._commands(), as_json=self.as_json, regenerate=regenerate, exact=self.exact
+                file,
+                out,
+                self._commands(),
+                as_json=self.as_json,
+                regenerate=regenerate,
+                exact=self.exact,
+                verbose=self.verbose,
             )
+            output.counts_verified_files = len(given) == 1 and not self.verbose
             if proof is not None:
                 output.refuses_plain_folder = UsageError(_ONE_PROOF)
             singles: list[Path | str] = []
@@ -178,7 +186,7 @@ class AuditRun:
             code = audit()
         except UnreachableError as error:
             if commands := self._verify_commands(subjects, is_node_gone=True):
-                error.advice = f"name another node of the batch's network with --api, or check without a node: {commands}"
+                error.advice = f"check without a node: {commands}"
             raise
         is_unknown = code in {ExitCode.NOT_FOUND, ExitCode.UNVOUCHED}
         if is_unknown and (commands := self._verify_commands(subjects, is_node_gone=False)):
@@ -243,7 +251,6 @@ class AuditRun:
 
         given = read_link(subject) if is_web_address(subject) else subject
         is_cut_hash = len(parse_short_id(subject) or "") >= CUT_HASH_DIGITS
-        # A whole id gets a line for each image, as in earlier releases.
         is_whole_id = hash_unless_file(subject) is not None
         try:
             found = self._run(

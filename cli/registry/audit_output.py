@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Any, Final
@@ -12,8 +13,9 @@ import click
 
 from ...node.client.auditing.data_set.audit_options import AuditListener
 from ...node.client.auditing.data_set.results import most_severe_code
-from ..common.output import emit, emit_report, say, say_left_out, show
+from ..common.output import emit, emit_report, facts, say, say_left_out, show
 from ..errors import ExitCode, UsageError
+from ..output_formatting.audit import ONLY_A_CLAIM, brief_rows, headline, plain_headline, reproduction_note
 from ..output_formatting.bulk_audit_lines import (
     RegenerationCounts,
     ResultRow,
@@ -23,11 +25,13 @@ from ..output_formatting.bulk_audit_lines import (
     summary_line,
     text_line,
 )
+from ..output_formatting.short_texts import images_text
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from ...consensus.audit.batch_evidence import RegisteredBatch
+    from ...consensus.audit.extract_provenance import Provenance
     from ...media.dataset.reader import Contents
     from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
     from ...node.client.auditing.image.bulk_audit import Audited
@@ -70,6 +74,7 @@ class AuditOutput(AuditListener):
         as_json: bool,
         regenerate: bool = False,
         exact: bool = False,
+        verbose: bool = False,
     ) -> None:
         """With `regenerate`, a saved result counts only if its image was generated again. `exact` is --exact."""
         super().__init__()
@@ -79,6 +84,14 @@ class AuditOutput(AuditListener):
         self.prints_loose_files = True
         self.refuses_plain_folder: UsageError | None = None
         """The error for a plain folder, if the command's options do not suit one."""
+        self.counts_verified_files = False
+        """Whether the files that pass are only counted, and not printed one by one."""
+        self._verbose = verbose
+        self._counted: Counter[str] = Counter()
+        """How many verified files of a plain folder have each headline."""
+        self._origins: dict[tuple[bytes, bytes], Provenance] = {}
+        """The provenance of one such file for each author and model."""
+        self._has_shown_images = False
         self._path = path
         self._commands = commands
         self._needs_exact = exact
@@ -150,10 +163,32 @@ class AuditOutput(AuditListener):
             self.file.add(item, self._not_checked)
             return
         self._printed.append(row_of(item))
+        if self._count(item):
+            return
+        self._has_shown_images = True
         if self._held is not None:
             self._held.write(f"{json_line(item, self._not_checked)}\n")
         else:
             show(json_line(item, self._not_checked, exact=False) if self._as_json else text_line(item))
+
+    def _count(self, item: Audited) -> bool:
+        """Count a verified file instead of printing its line, if that is wanted. Return whether it was counted."""
+        audit = item.audit
+        if not self.counts_verified_files or self.has_lines or item.exit_code is not ExitCode.OK:
+            return False
+        if audit is None or audit.primary is None or (story := audit.primary.story) is None:
+            return False
+        if self._is_plain:  # any other folder gets a report
+            self._counted[plain_headline(headline(audit)) + reproduction_note(audit.reproduction)] += 1
+            self._origins[story.author, b"" if story.model is None else story.model.id] = story
+        return True
+
+    def _show_counted(self) -> None:
+        lines = [f"VERIFIED  {images_text(count)}  {text}" for text, count in self._counted.items()]
+        if self._counts.reproduced < self._counted.total():
+            lines.append(ONLY_A_CLAIM)
+        rows = brief_rows(list(self._origins.values()), batch=None, is_trusted=True)
+        emit_report(None, as_json=False, lines=[*lines, *facts(rows)])
 
     def release(self, *, is_exact: bool = False) -> None:
         """Print the lines that were held back."""
@@ -174,28 +209,44 @@ class AuditOutput(AuditListener):
 
     def batch(self, found: BatchAudit) -> None:
         """Print the report on a batch."""
-        from ..output_formatting.batch_audit import batch_json, batch_lines
+        from ..output_formatting.batch_audit import (
+            batch_json,
+            batch_lines,
+            brief_batch_lines,
+            is_plain_success,
+        )
 
         self.release(is_exact=found.is_exact)
         self._exact = found.is_exact and self._exact is not False
         self._batches.append(batch_json(found))
         self._codes.add(found.exit_code)
+        if not self._verbose and is_plain_success(found):
+            self._report(brief_batch_lines(found, is_offline=self._commands.api is None))
+            return
         self._report(batch_lines(found))
         if found.folder is not None and found.are_contents_proven and not found.is_exact:
             self._suggest_fetch(found.batch, found.source, found.folder)
 
     def end_data_set(self, found: DataSetAudit) -> None:
         """Print the report on a data set's loose images, and cancel the saved faults of files that are gone."""
-        from ..output_formatting.loose_audit import loose_json, loose_lines
+        from ..output_formatting.loose_audit import (
+            brief_loose_lines,
+            is_plain_success,
+            loose_json,
+            loose_lines,
+        )
 
         self._codes.add(found.exit_code)
         self._exact = found.is_exact and self._exact is not False
         self._not_checked, self._is_plain = (), False
         if found.loose is not None and not found.loose.is_plain:
             self._loose.append(loose_json(found.loose))
-            self._report(loose_lines(found.loose))
-            for share in found.loose.shares if found.loose.is_proven else ():
-                self._suggest_fetch(share.batch, share.source, found.path)
+            if not self._verbose and is_plain_success(found.loose):
+                self._report(brief_loose_lines(found.loose, is_offline=self._commands.api is None))
+            else:
+                self._report(loose_lines(found.loose))
+                for share in found.loose.shares if found.loose.is_proven else ():
+                    self._suggest_fetch(share.batch, share.source, found.path)
         if self.file is not None:
             self.file.settle(f"{found.path}/")
 
@@ -203,13 +254,13 @@ class AuditOutput(AuditListener):
         if (command := self._commands.fetch_exact(batch, source, path)) is not None:
             # The command is not wrapped, so that it can be copied.
             for line in ("", "To get an exact folder, which is proven as a whole:", f"    {command}"):
-                (say if self._as_json or self._printed else show)(line)
+                (say if self._as_json or self._has_shown_images else show)(line)
 
     def _report(self, lines: list[str]) -> None:
         """Print a report: as a message, if standard output has JSON or a line for each image."""
         lines = ["", *lines] if lines and self._has_report else lines
         self._has_report = True
-        if self._as_json or self._printed:
+        if self._as_json or self._has_shown_images:
             for line in lines:
                 say(line)
         else:
@@ -236,12 +287,14 @@ class AuditOutput(AuditListener):
                 content["reproduced"] = (
                     sum(item["reproduced"] for item in self._loose) + self._counts.reproduced
                 )
+        if self._counted:
+            self._show_counted()
         for line in self._counts.lines():
             say(line)
         if self._lacks_network:
             say("What to do: give the network that you trust with --trust-network")
         if self.file is not None:
             emit(content, as_json=self._as_json, lines=[f"{self._path}: {summary_line(content)}"])
-        elif self._printed:
+        elif self._has_shown_images or self._counted:
             say(summary_line(content))
         return int(content["exit_code"])

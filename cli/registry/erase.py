@@ -6,7 +6,7 @@ import click
 
 from ..common.options import examples
 from ..common.output import emit, say
-from ..common.submit_statement import Signing, read_target, receipt_json, receipt_lines, statement_options
+from ..common.submit_statement import Signing, receipt_json, receipt_lines, statement_options
 
 
 @click.command(
@@ -17,7 +17,7 @@ from ..common.submit_statement import Signing, read_target, receipt_json, receip
 def erase(*, target: str, signing: Signing) -> None:
     """Delete the files of registered images from all nodes.
 
-    Name one image or a whole batch. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
+    Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
     manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
     registration stays valid, and audits say that the file was erased. Sign with the key that first registered
     the file, or with an administrator's key.
@@ -29,7 +29,7 @@ def erase(*, target: str, signing: Signing) -> None:
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
 
-    wanted, outbox = read_target(target), Outbox.of(signing.data_dir)
+    wanted, outbox = signing.read_target(target), Outbox.of(signing.data_dir)
     author = signing.author()
     queued = queued_images(outbox, wanted)
     done = signing.ask(

@@ -20,10 +20,11 @@ from ..common.options import (
     json_option,
     trust_network_option,
 )
-from ..common.output import emit, facts, plain, say
+from ..common.output import emit, facts, plain, say, say_command
 from ..common.progress import bars
 from ..common.trusted_network import is_api_named, named_network, node_client
 from ..errors import UsageError
+from ..output_formatting.short_texts import author_text
 from ..terminal_text import wrapped
 
 if TYPE_CHECKING:
@@ -59,6 +60,9 @@ if TYPE_CHECKING:
     metavar="FILE",
     help="Ask no node, and generate a public batch of portraits again from its proof file, or an archive with it.",
 )
+@click.option(
+    "--verbose", "-v", is_flag=True, help="Also show the ids, the labels and where the images came from."
+)
 @trust_network_option
 @api_option
 @data_dir_option
@@ -73,6 +77,7 @@ def fetch(
     as_json: bool,
     count: int | None = None,
     proof: Path | None = None,
+    verbose: bool = False,
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
@@ -90,7 +95,6 @@ def fetch(
     from ...node.client.base.links import read_link
     from ...node.client.base.node_url import without_credentials
     from ...node.client.fetching.fetch import restore_batch
-    from ..output_formatting.data_set_statements import ONLY_FROM_LINK
 
     with bars() as progress:
         if batch_id is not None and proof is None:
@@ -108,26 +112,43 @@ def fetch(
             raise UsageError("name either the link or the id of a batch, or its proof file with --from")
     for warning in fetched.warnings:
         say(f"warning: {warning}")
-    lines = [_headline(fetched), "", *facts(_facts(fetched, is_offline=proof is not None))]
-    lines += ["", *wrapped(ONLY_FROM_LINK)] if fetched.network_from_link else []
-    emit(fetched.to_json(), as_json=as_json, lines=lines)
+    emit(
+        fetched.to_json(),
+        as_json=as_json,
+        lines=_lines(fetched, is_offline=proof is not None, verbose=verbose),
+    )
     if proof is not None:
         say("No node was asked, so nothing is known of withdrawals after the proof file was saved.")
     elif fetched.awaits_checkpoint:
-        say(
-            "No checkpoint covers this batch yet, so other machines need a node or headers to check the folder's "
-            "proof file. Run this command again later to renew that file."
-        )
+        say("No checkpoint covers this batch yet. Fetch it again later, so that its proof works offline.")
     if fetched.missing:
         say("To get the missing images, run this command again later, or with another node.")
     elif fetched.is_complete and not as_json:
         check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
-        say(
+        say_command(
             f"Fetching does not prove that the images are synthetic. Next: {shlex.join(['facechain', *check, *trust])}"
         )
     return fetched.exit_code
+
+
+def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[str]:
+    from ..output_formatting.data_set_statements import ONLY_FROM_LINK
+
+    absent = list(_absent_images(fetched, is_offline=is_offline))
+    if verbose:
+        rows = (*_facts(fetched, is_offline=is_offline), *absent, *_labels(fetched))
+        caveat = ["", *wrapped(ONLY_FROM_LINK)] if fetched.network_from_link else []
+        return [_headline(fetched), "", *facts(rows), *caveat]
+    author = author_text(fetched.author, fetched.author_name)
+    if fetched.network_from_link:
+        author += ", on a network that is known only from the link"
+    title = [("title", fetched.title)] if fetched.title else []
+    return [
+        _headline(fetched),
+        *facts((*title, ("author", author), ("terms", fetched.terms or "not stated"), *absent)),
+    ]
 
 
 def _headline(fetched: FetchedBatch) -> str:
@@ -142,8 +163,6 @@ def _headline(fetched: FetchedBatch) -> str:
 
 
 def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, object]]:
-    from ...media.files.image_finder import join_names
-
     yield "batch", fetched.batch.hex()
     if fetched.title:
         yield "title", fetched.title
@@ -170,6 +189,11 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
     ):
         if count:
             yield name, f"{count:,} {meaning}"
+
+
+def _absent_images(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, object]]:
+    from ...media.files.image_finder import join_names
+
     for name, images in (("withdrawn", fetched.withdrawn), ("erased", fetched.erased)):
         if images:
             yield (
@@ -183,6 +207,9 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
             "failed",
             f"{join_names([name for name, why in fetched.failed.items() if why == reason])}: {reason}",
         )
+
+
+def _labels(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:
     yield "labels", plain(fetched.labels)
     if fetched.missing_labels:
         yield "missing labels", f"{plain(fetched.missing_labels)}, which only the author has"

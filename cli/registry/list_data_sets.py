@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from ...media.dataset.link import is_web_address
 from ...node.client.base.node_url import without_credentials
-from ..common.options import api_option, data_dir_option, examples, json_option
-from ..common.output import emit, say
+from ..common.options import api_option, data_dir_option, examples, is_typed, json_option
+from ..common.output import emit, say, say_command
 from ..common.trusted_network import node_client, trusted_network
-from ..output_formatting.data_set_list import data_set_lines
+from ..output_formatting.data_set_list import data_set_lines, data_set_paragraphs
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -32,23 +33,34 @@ if TYPE_CHECKING:
     metavar="NUMBER",
     help="Show the next page. Each page ends with the number for the next.",
 )
+@click.option("--verbose", "-v", is_flag=True, help="Show each data set's model, size and whole terms.")
 @api_option
 @data_dir_option
 @json_option
 def list_command(
-    *, words: tuple[str, ...], limit: int, before: int | None, api: str, data_dir: DataDir, as_json: bool
+    *,
+    words: tuple[str, ...],
+    limit: int,
+    before: int | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+    verbose: bool = False,
 ) -> None:
     """List a node's published data sets, newest first.
 
     With WORDS, list only those that have every word in their title, or in the name of their model or author. Any author
     may use any title. The list is the node's word, and `facechain fetch` checks a data set against the chain.
     """
+    if len(words) == 1 and is_web_address(words[0]) and not is_typed("api"):
+        say_command(f"note: this searches for the address. To list its node, run: {_list_node(words[0])}")
     with node_client(api, data_dir) as node:
         page = node.data_sets(" ".join(words), before=before, limit=limit)
     trusted = trusted_network(None, data_dir)
     # An id can be fetched only from a trusted network. A link names its own.
     with_links = trusted is None or not all(entry.link.endswith(trusted.hex()) for entry in page.data_sets)
-    emit(page.to_json(), as_json=as_json, lines=data_set_lines(page.data_sets, with_links=with_links))
+    lines = data_set_paragraphs if verbose else data_set_lines
+    emit(page.to_json(), as_json=as_json, lines=lines(page.data_sets, with_links=with_links))
     if as_json:
         return
     if page.truncated:
@@ -57,17 +69,21 @@ def list_command(
         older, matching = " older" * bool(page.total), " with these words" * bool(words)
         say(f"The node lists no{older} published data set{matching}.")
         return
-    say("")
-    say(
-        f"{len(page.data_sets):,} of {page.total:,} shown. This list is the node's word, and was not checked."
-    )
+    say("This list is the node's word. `facechain fetch` downloads a data set and checks it.")
     same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
-    target = "'LINK'" if with_links else shlex.join(["ID", *same_node])
-    say(f"To download and check one: facechain fetch {target}")
     if page.next_before is not None:
         options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *same_node]
+        options += ["--verbose"] if verbose else []
         end = ["--"] * any(word.startswith("-") for word in words)
-        say(f"Next page: {shlex.join(['facechain', 'list', *options, *end, *words])}")
+        say_command(
+            f"{len(page.data_sets):,} of {page.total:,} shown. Next page: {shlex.join(['facechain', 'list', *options, *end, *words])}"
+        )
+
+
+def _list_node(address: str) -> str:
+    return shlex.join(
+        ["facechain", "list", "--api", without_credentials(address).partition("/statement/")[0]]
+    )
 
 
 def _if_typed(option: str, value: str) -> list[str]:

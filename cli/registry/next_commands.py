@@ -6,7 +6,6 @@ import os
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import chain, count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from ...media.dataset.link import BatchLink
 from ...node.client.base.node_url import base_url, without_credentials
 from ..common.options import is_typed
 from ..common.trusted_network import is_api_named, trusted_network
+from ..common.unused_names import unused_name
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
@@ -105,9 +105,7 @@ class NextCommands:
 
     def _unused(self, name: str, suffix: str = "") -> str:
         """Return a name that nothing in the current folder has, and that no earlier suggestion uses."""
-        name = name.lstrip("-")
-        names = chain([name + suffix], (f"{name}-{number}{suffix}" for number in count(2)))
-        found = next(item for item in names if not os.path.lexists(item) and item not in self._suggested)
+        found = unused_name(name, suffix, taken=self._suggested)
         self._suggested.add(found)
         return found
 

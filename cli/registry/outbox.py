@@ -48,7 +48,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 @outbox.command(
     epilog=examples("facechain outbox receipt 3cfd01b2", "facechain outbox receipt 3cfd01b2 --json")
 )
-@click.argument("batch", metavar="ID")
+@click.argument("batch", metavar="ID|LINK")
 @data_dir_option
 @json_option
 def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
@@ -65,7 +65,7 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
 
 
 @outbox.command(epilog=examples("facechain outbox drop 3cfd01b2"))
-@click.argument("batch", metavar="ID")
+@click.argument("batch", metavar="ID|LINK")
 @data_dir_option
 def drop(*, batch: str, data_dir: DataDir) -> None:
     """Remove a batch or a withdrawn stage from the outbox.
@@ -141,12 +141,27 @@ def _names(group: OutboxBatch) -> tuple[str, ...]:
     return (group.path.name,)
 
 
+def _is_named(group: OutboxBatch, start: str) -> bool:
+    """Return whether a name of the batch has this start, or its link has this id, which may be its first part's."""
+    if any(name.startswith(start) for name in _names(group)):
+        return True
+    with suppress(CheckFailedError):
+        return f"/{start}?" in str((group.receipt() or {}).get("link"))
+    return False
+
+
 def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
+    from ...media.dataset.link import is_web_address
+    from ...node.client.base.links import read_link
     from ...node.client.marking.queue import keys_with_backlog
     from ...node.client.submitting.outbox import Outbox
 
-    groups, start = Outbox.of(data_dir).groups(), batch.lower().removeprefix(_UNSENT)
-    matches = [group for group in groups if any(name.startswith(start) for name in _names(group))]
+    groups, start = tuple(Outbox.of(data_dir).groups()), batch.lower().removeprefix(_UNSENT)
+    if is_web_address(batch):
+        link = read_link(batch)
+        groups = tuple(group for group in groups if link.network in {None, group.draft().network})
+        start = batch = link.batch.hex()
+    matches = [group for group in groups if _is_named(group, start)]
     if not matches and any(key.hex().startswith(batch.lower()) for key in keys_with_backlog(data_dir.root)):
         raise NotFoundError(
             f"{batch} is the queue of a marking client, whose images may be with customers, and not a batch",

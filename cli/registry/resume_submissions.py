@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from ..common.final_wait import Wait, await_final
 from ..common.key_files_and_passphrases import ledger_key_info
-from ..common.output import emit, say
+from ..common.output import emit, say, say_detail
 from ..common.progress import bars
 from ..common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
-from ..errors import CommandError, UsageError
+from ..errors import CommandError, UsageError, describe
 from ..output_formatting.submission import receipt_lines
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def resume_all(
                 failures.append(batch.error)
             elif batch.receipt is not None:
                 receipt = reporter.finish(batch.receipt)
-                say(f"{receipt.images} images of {batch.source}: {receipt.level}")
+                say_detail(f"{receipt.images} images of {batch.source}: {receipt.level}")
         for backlog in backlogs(target.data_dir.root):
             try:
                 marked.append(await _send_marked(client, target, backlog, key, opened, wait=wait))
@@ -72,7 +72,7 @@ def resume_all(
     ]
     emit(content, as_json=as_json, lines=lines or ([] if failures else ["nothing to resume"]))
     for other in failures[1:]:
-        say(f"error: {other.diagnostics()}")
+        say(f"error: {describe(other)}")
     if failures:
         raise failures[0]
     if is_final:  # marked images, and batches that an earlier run delivered, have no receipt here

@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 def retract(*, target: str, record: int | None, reason: str, signing: Signing) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
-    TARGET is an image file, its hash, or the id of a batch or stage. Of a batch's id, the first 12 digits
-    are enough. A stage is a recorded step in making images, such as training.
+    TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
+    12 digits are enough. A stage is a recorded step in making images, such as training.
 
     Only the target's author or an administrator can withdraw it. The registration
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
@@ -75,7 +75,7 @@ def _read_target(text: str, signing: Signing) -> WithdrawalTarget:
     from ...node.client.base.links import read_batch_id
 
     if parse_hash(text) is not None or parse_short_id(text) is None or Path(text).exists():
-        return read_target(text)
+        return signing.read_target(text)
     batch = signing.ask(lambda client: read_batch_id(client, text)).hex()
     say(f"{text} is batch {batch}")
     return replace(read_target(batch), is_whole_batch=True)

@@ -55,7 +55,7 @@ __all__ = (
         "Node": ["--api", "--timeout", "--passphrase-file", "--verbose"],
     },
     epilog=examples(
-        "facechain submit --batch faces/ --title 'Test people' --key alice --wait 1",
+        "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --resume",
     ),
@@ -72,7 +72,7 @@ __all__ = (
     metavar="NAME",
     envvar="FACECHAIN_KEY",
     show_envvar=True,
-    help="Key to sign with: its name, or the path of a key file.  [default: a single server's publisher, or the only key]",
+    help="Key to sign with: its name, or the path of a key file.  [default: the only key, or the one that publishes]",
 )
 @click.option(
     "--unpublished",

@@ -133,8 +133,6 @@ def verify(
     from ...consensus.audit.batch_evidence import is_batch_proof
     from ...media.dataset.forms import head_of, holds_many
     from ...node.client.auditing.image.detection_result_file import is_result_file
-    from ...node.client.auditing.trust.role_proof import verify_role_proof
-    from ..output_formatting.role_proof import RoleProofReport
 
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
     is_data_set = holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
@@ -161,25 +159,42 @@ def verify(
         )
         commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
         return _verify_data_set(
-            image, auditor, AuditOutput(None, None, commands, as_json=as_json, exact=exact)
+            image, auditor, AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
         )
-    if choice or more:
-        what = (
-            f"{'--exact' if exact else '--regenerate'} needs a data set and"
-            if choice
-            else "several proofs need a data set with"
-        )
-        raise UsageError(
-            f"{what} the proof of its batch", advice="save it with `facechain audit FOLDER --proof FILE`"
-        )
+    _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more))
     if proof is None:
-        store = trust_store(trusted, data_dir)
-        answer = RoleProofReport.of(
-            verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=store)
-        )
-        emit_report(answer.json(), as_json=as_json, lines=answer.lines())
-        return answer.exit_code
+        return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
+
+
+def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool) -> None:
+    """Refuse the options that only a data set can use."""
+    advice = "save it with `facechain audit FOLDER --proof FILE`"
+    if regenerate:
+        option = "--exact" if exact else "--regenerate"
+        raise UsageError(f"{option} needs a data set and the proof of its batch", advice=advice)
+    if has_more:
+        raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
+
+
+def _verify_role(
+    proof: Path,
+    height: int | None,
+    trusted: bytes | None,
+    headers: Path | None,
+    data_dir: DataDir,
+    *,
+    as_json: bool,
+) -> int:
+    from ...node.client.auditing.trust.role_proof import verify_role_proof
+    from ..output_formatting.role_proof import RoleProofReport
+
+    store = trust_store(trusted, data_dir)
+    answer = RoleProofReport.of(
+        verify_role_proof(proof, height=height, trusted=trusted, headers=headers, keeper=store)
+    )
+    emit_report(answer.json(), as_json=as_json, lines=answer.lines())
+    return answer.exit_code
 
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
@@ -211,7 +226,7 @@ def _verify_image(
     if isinstance(result, Audit):
         (claim,) = result.claims
         content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
-        lines = audit_lines(result, trust_option="--network", is_brief=not verbose)
+        lines = audit_lines(result, trust_option="--network", is_brief=not verbose, is_offline=True)
         verdict = claim.verdict
     else:
         content = {**absence_json(result), "network_trusted": named is not None}

@@ -23,7 +23,7 @@ from .create import UNSET, WALLET_KEYS, is_exported
 from .fault_scenario_file import ScenarioAction, ScenarioStep, check_groups, check_names, read_scenario
 from .fork_detection import branches_of
 from .process import facechain_command, interrupt_on_termination, run_if_killed, uninterrupted
-from .state_file import NODE_PREFIX, node_names
+from .state_file import NODE_PREFIX, NetworkRecord, node_names
 from .topology import DEFAULT_DEGREE, Topology
 
 if TYPE_CHECKING:
@@ -418,20 +418,27 @@ def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], C
         yield redraw, lambda line: screen.console.print(Text(line))
 
 
+def join_command(record: NetworkRecord, peer: str) -> tuple[str, str]:
+    """Return the two halves of the command that adds the user's own node to a test network."""
+    return (
+        f"facechain node start --peers {peer} --genesis {shlex.quote(str(record.genesis_file))}",
+        # A data directory belongs to one network, so its name must differ for the next test network.
+        f"--data-dir node-{record.network_id.hex()[:8]} --listen {ANY_PORT} --api {ANY_PORT}",
+    )
+
+
 def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
     """Print instructions for using and stopping the test network."""
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):
         say("no node mines, so the height stays 0; add --mine to make the first node mine")
     say("point a terminal's commands at it with:")
-    say(
-        f"  export FACECHAIN_API={network.nodes[0].url} FACECHAIN_DATA_DIR={shlex.quote(str(record.wallet.root))}"
-    )
+    say(f"  {record.export_line}")
     if (peer := network.nodes[0].peer) is not None:
         say("add a node of your own with:")
-        say(f"  facechain node start --peers {peer} --genesis {shlex.quote(str(record.genesis_file))} \\")
-        # A data directory belongs to one network, so its name must differ for the next test network.
-        say(f"    --data-dir node-{record.network_id.hex()[:8]} --listen {ANY_PORT} --api {ANY_PORT}")
+        start, rest = join_command(record, peer)
+        say(f"  {start} \\")
+        say(f"    {rest}")
     if record.producer is not None:
         count, every = face_producer.COUNT, face_producer.EVERY_SECONDS
         say(f"watch the faces arrive at {network.nodes[0].url}")

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ...media.system.processes import ProcessId
+from ...media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
 from ..errors import RefusedError
 from .face_producer import FACES_KEY
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
@@ -24,10 +25,10 @@ if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...node.settings.genesis_file import GenesisDocument
 
-NETWORK_NAME: Final = "testnet"
+NETWORK_NAME: Final = TRIAL_NETWORK
 PRESET: Final = "test"
 ADMINISTRATOR: Final = "admin"
-PRODUCER: Final = "producer"
+PRODUCER: Final = TRIAL_KEY
 SUBMITTER: Final = "submitter"
 WALLET_KEYS: Final = (ADMINISTRATOR, PRODUCER, SUBMITTER)
 SIGNING_TOKEN: Final = "testnet"  # noqa: S105 - the name of a token

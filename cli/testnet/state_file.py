@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
@@ -118,6 +119,12 @@ class NetworkRecord:
     def wallet(self) -> DataDir:
         """The user's data directory for this network, with keys, genesis file and API token."""
         return DataDir(root=self.root / WALLET_FOLDER)
+
+    @property
+    def export_line(self) -> str:
+        """The shell command that points a terminal's commands at the first node and at the wallet."""
+        url = next(iter(self.nodes.values())).url
+        return f"export FACECHAIN_API={url} FACECHAIN_DATA_DIR={shlex.quote(str(self.wallet.root))}"
 
     @property
     def genesis_file(self) -> Path:

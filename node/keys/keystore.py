@@ -25,7 +25,6 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
 from ...consensus.base.exit_codes import ErrorWithValues, ExitCode
 from ...consensus.base.signing import LedgerKey, NodeKey
-from ...media.system.trial_hint import QUICK_WAY
 from ...media.system.users import real_uid
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
@@ -257,7 +256,7 @@ def _read(path: Path) -> str:
     except FileNotFoundError:
         raise KeyNotFound(
             f"key {path.stem!r} not found: there is no file {path}",
-            advice=f"list the keys with 'facechain key list', or create one with 'facechain key new'; {QUICK_WAY}",
+            advice="list the keys with 'facechain key list'",
         ) from None
     if len(content) > MAX_FILE_BYTES:
         raise KeyFileInvalid(f"{path} is not a key file: it is larger than {MAX_FILE_BYTES} bytes")

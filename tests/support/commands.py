@@ -20,13 +20,17 @@ def output(capsys: Capture, *arguments: str, code: int = 0) -> Any:
 
 
 def failure(capsys: Capture, *arguments: str) -> tuple[int, str]:
-    """Run a command that fails; return its exit code and its one line."""
+    """Run a command that fails; return its exit code, and its cause and next step as one line."""
     code = run(list(arguments))
     out, err = capsys.readouterr()
     assert out == ""
-    assert err.startswith("error: ")
-    assert err.count("\n") == 1
-    return code, err
+    assert re.fullmatch(r"error: .*\n(next: .*\n)?", err), err
+    return code, joined(err)
+
+
+def joined(err: str) -> str:
+    """Return what a command printed on stderr, with an error's next step after its cause."""
+    return err.replace("\nnext: ", "; ")
 
 
 def report(capsys: Capture) -> str:

@@ -37,8 +37,8 @@ def run_command(*arguments: str, seconds: float = START_SECONDS) -> subprocess.C
 
 
 def error_line(done: subprocess.CompletedProcess[str]) -> str:
-    """Return the one line that says what went wrong; log lines may stand before it."""
-    lines = done.stderr.splitlines()
+    """Return an error's cause and next step as one line; log lines may stand before them."""
+    lines = done.stderr.replace("\nnext: ", "; ").splitlines()
     assert lines, "expected an error, got silence"
     assert "Traceback" not in done.stderr, done.stderr
     assert [line for line in lines if line.startswith("error: ")] == lines[-1:], done.stderr

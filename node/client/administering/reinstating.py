@@ -10,6 +10,7 @@ from ....consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
 from ....consensus.upgrade import has_v3_rules
 from ..base.errors import RefusedError, UsageError
 from ..base.responses import Fields
+from ..submitting.batch_parts import whole_batch_parts
 from ..submitting.withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
@@ -48,7 +49,11 @@ async def choose_targets(
         RefusedError: a named or excepted target is not withdrawn.
         UsageError: an exception matches no target.
     """
-    chosen = dict.fromkeys([*found, *[(await _withdrawn(client, item))[0] for item in named]])
+    chosen = dict.fromkeys(found)
+    for item in named:
+        matches = await _withdrawn(client, item)
+        is_whole_batch = isinstance(item, WithdrawalTarget) and item.is_whole_batch
+        chosen.update(dict.fromkeys(matches if is_whole_batch else matches[:1]))
     left_out: set[Target] = set()
     for item in excepted:
         matches = await _withdrawn(client, item)
@@ -74,6 +79,9 @@ async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note:
 async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[Target]:
     if isinstance(named, Target):
         candidates = [named]
+    elif named.is_whole_batch:
+        parts = await whole_batch_parts(client, named.digest)
+        candidates = [Target(statement=part) for part in parts or (named.digest,)]
     else:
         candidates = [
             Target(statement=item.batch, record=item.record) for item in await claims_of(client, named)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -44,6 +46,20 @@ def read_link(text: str) -> BatchLink:
         ) from error
 
 
+async def linked_batch_id(client: NodeApi, link: BatchLink) -> bytes:
+    """Return the id of a link's batch, for a request to the node of `client`.
+
+    Raises UsageError if that node is on another network, where the same id would be another registration.
+    """
+    found = (await client.status()).network_id
+    if link.network is not None and link.network != found:
+        raise UsageError(
+            f"the link is for network {link.network.hex()}, but the node at {client.api} is on {found.hex()}",
+            advice=f"name a node of the link's network, as in --api {shlex.quote(without_credentials(link.node))}",
+        )
+    return link.batch
+
+
 async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
     """Return a batch's id, given the id or its start, which the node completes.
 
@@ -55,10 +71,12 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
     if (whole := parse_hash(text)) is not None:
         return whole
     if (start := parse_short_id(text)) is None:
+        search = shlex.join(["facechain", "list", *text.replace("-", " ").split()])
+        is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)
         raise UsageError(
             f"{text[:80]!r} is not the id of a batch, of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: "
             f"{hash_fault(text)}",
-            advice="`facechain list` shows a node's data sets with their ids",
+            advice=f"to find its id, run `{search if is_title else 'facechain list'}`",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     ids = sorted(set(await client.batch_ids(start)))
     if not ids:

@@ -16,9 +16,7 @@ from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final, Self
-from urllib.parse import urlsplit
 
-from ....media.system.trial_hint import QUICK_WAY
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
 from .responses import AnswerError
@@ -29,6 +27,8 @@ if TYPE_CHECKING:
 TOKEN_VARIABLE: Final = "FACECHAIN_API_TOKEN"  # noqa: S105 - the name of a variable
 ADMIN_TOKEN_VARIABLE: Final = "FACECHAIN_ADMIN_TOKEN"  # noqa: S105 - the name of a variable
 ADMIN_CODE: Final = "admin-token-required"
+TOKEN_CODE: Final = "token-required"  # noqa: S105 - the code of an error
+START_THE_NODE: Final = "start the node or check the address"
 CONNECT_SECONDS: Final = 5.0
 REQUEST_SECONDS: Final = 60.0
 EVENT_SECONDS: Final = 45.0
@@ -71,7 +71,7 @@ class NodeBusy(UnreachableError):
 
     def __init__(self, message: str, *, retry_after_seconds: float | None = None) -> None:
         """`retry_after_seconds` is the node's `Retry-After` delay, if it sent one."""
-        super().__init__(message, advice="the node is starting, stopping or busy; try again")
+        super().__init__(message, advice="try again, because the node is starting, stopping or busy")
         self.retry_after_seconds = retry_after_seconds
 
 
@@ -259,8 +259,8 @@ class NodeSession:
             yield
         except (ProtocolError, OSError) as error:
             raise UnreachableError(
-                f"could not reach the node at {self.api}: {_reason(error)}",
-                advice="start the node or check the address" + _proxy_note() + _trial_note(self.api),
+                f"could not reach the node at {self.api}: {_reason(error)}{_proxy_note()}",
+                advice=START_THE_NODE,
             ).with_values(expected="an answer", got=_reason(error)) from error
 
 
@@ -330,7 +330,8 @@ def _response_error(request: str, status: int, headers: Mapping[str, str], conte
         what = (
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"
         )
-        return RefusedError(f"{code}: {message}", advice=f"give the node's {what}, or its data directory")
+        cause = message.partition("; send 'Authorization")[0]  # the rest is for programs that send headers
+        return RefusedError(f"{code}: {cause}", advice=f"give the node's {what}, or its data directory")
     if status == _NOT_FOUND:
         return NotFoundError(f"{code}: {message}")
     seconds = _retry_after(status, headers)
@@ -370,11 +371,6 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
             if (date := parsedate_tz(text)) is not None:
                 return max(0.0, mktime_tz(date) - time.time())
     return 1.0 if status == _TOO_MANY else None
-
-
-def _trial_note(url: str) -> str:
-    """Return how to get a node quickly, if the missing one was to be on this machine."""
-    return f"; {QUICK_WAY}" if urlsplit(url).hostname in {"127.0.0.1", "::1", "localhost"} else ""
 
 
 def _proxy_note() -> str:

@@ -27,6 +27,12 @@ async def registered_parts(client: NodeApi, group: bytes) -> tuple[bytes, ...]:
     return () if group in parts else parts
 
 
+async def whole_batch_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    """Return the parts of the batch that a link or a list names, by its group or its first part. Otherwise none."""
+    parts = await all_parts(client, batch)
+    return () if batch in parts[1:] else parts
+
+
 async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[bytes, ...]:
     """Return the parts of the user's own registration of a group, or else those that the node knows."""
     return await in_thread(outbox.parts_of, group) or await registered_parts(client, group)

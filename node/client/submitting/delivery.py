@@ -77,7 +77,8 @@ SEQUENCE_REFUSALS: Final = frozenset({"bad-sequence", "sequence-taken", "sequenc
 
 OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the same images, so fetch or audit this one by its link"
 
-RESUME_ADVICE: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
+KEPT_NOTE: Final = "the batch is kept in the outbox"
+RESUME_ADVICE: Final = "to send it, run `facechain submit --resume`"
 
 _INTERRUPTED: Final = "the upload was interrupted"
 
@@ -152,6 +153,7 @@ class BatchDelivery:
             await self._upload_while(self._wait(wait))
         except NodeRefused as error:
             if error.code == NO_ROLE:
+                error.message = f"{NO_ROLE}: the key has neither the role producer nor submitter"
                 error.advice = await advice_without_role(self._client, self._keys[0])
             raise
         finally:
@@ -583,7 +585,7 @@ class BatchDelivery:
             if self._seconds_left() < POLL_SECONDS:
                 raise CheckFailedError(
                     f"the batch has {done} of {wait} confirmations after {self._timeout_seconds:g} s",
-                    advice="the node still has the batch; run the same command again to keep waiting",
+                    advice="run the same command again to keep waiting, because the node still has the batch",
                 ).with_values(
                     expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
                     got=f"{done}, {self._update_receipt().level}",
@@ -603,7 +605,8 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
 
 
 def add_resume_advice(error: ClientError) -> ClientError:
-    """Add to an error's advice that the batch is still saved on disk, and that its submission can be resumed."""
+    """Note on an error that the batch is still saved on disk. If no other step must come first, advise resuming."""
     if not isinstance(error, BatchWithdrawn | TitleFixedError):
-        error.advice = RESUME_ADVICE if error.advice is None else f"{error.advice}; {RESUME_ADVICE}"
+        error.add_note(KEPT_NOTE)
+        error.advice = error.advice or RESUME_ADVICE
     return error

@@ -17,7 +17,7 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
-from .batch_parts import group_parts
+from .batch_parts import group_parts, whole_batch_parts
 from .key_rotation_lookup import predecessors
 from .pending_erasures import PendingErasures, WaitingImage
 from .statement_signing import status_if_held
@@ -217,6 +217,8 @@ async def _plan(
     `key` is the user's public key, or None if the user is an administrator and may erase any file.
     """
     parts = () if target.is_file else await group_parts(client, outbox, target.digest)
+    if not parts and target.is_whole_batch:
+        parts = await whole_batch_parts(client, target.digest)
     try:
         claims = [] if parts else await claims_of(client, target)
     except NotFoundError as error:

@@ -12,7 +12,7 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import Retract
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import RefusedError, UsageError
-from .batch_parts import all_parts, group_parts
+from .batch_parts import group_parts, whole_batch_parts
 from .lost_batches import note_withdrawal
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
@@ -29,8 +29,7 @@ async def plan_retractions(
     """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one."""
     parts = () if target.is_file else await group_parts(client, outbox, target.digest)
     if not parts and target.is_whole_batch:
-        parts = await all_parts(client, target.digest)
-        parts = parts if parts[:1] == (target.digest,) else ()
+        parts = await whole_batch_parts(client, target.digest)
     if len(parts) > 1 and record is not None:
         raise UsageError(
             f"--record counts within a part, and this batch has {len(parts)} parts",

@@ -1,0 +1,160 @@
+"""Fits the next step after an error to this machine, and to the command line that the user typed.
+
+The library knows neither of them, so its advice is general. Where a key, a node or a token is missing, the right step
+depends on whether the user has a network of their own, a test network, or nothing yet.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ..consensus.base.exit_codes import ReportedError
+from ..media.dataset.link import is_web_address
+from ..media.system.trial_hint import QUICK_WAY
+from ..node.client.base.errors import ClientError
+from ..node.client.base.links import is_local_link, read_link
+from ..node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
+from ..node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
+from ..node.client.submitting.delivery import KEPT_NOTE, NO_ROLE
+from ..node.keys.keystore import KeyNotFound, Keystore
+from ..node.settings.data_dir import DataDir, default_data_dir
+from ..node.settings.genesis_file import MISSING_GENESIS_ADVICE
+from .common.key_files_and_passphrases import NO_KEY, usual_key
+from .errors import advice_of, changed_command
+from .testnet.commands import FOLDER, join_command
+from .testnet.state_file import NetworkRecord
+
+_WRITERS: Final = ("produce", "submit")
+
+
+def fitted_step(error: BaseException, arguments: Sequence[str]) -> str | None:
+    """Return the next step after `error` ended the command line `arguments`, or None if its own advice fits."""
+    with suppress(OSError, ReportedError):  # a damaged file must not hide the first error
+        step = _Situation(arguments).step_after(error)
+        is_kept = KEPT_NOTE in getattr(error, "__notes__", ())
+        if step is None and is_kept and "submit" in arguments and advice_of(error) == START_THE_NODE:
+            return f"{START_THE_NODE}, and then run `facechain submit --resume`"
+        return step
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class _Situation:
+    arguments: Sequence[str]
+
+    def step_after(self, error: BaseException) -> str | None:
+        advice = advice_of(error)
+        if advice == START_THE_NODE:
+            return self._get_node()
+        if advice == MISSING_GENESIS_ADVICE:
+            return self._get_network()
+        if isinstance(error, KeyNotFound) and self._command in _WRITERS:
+            return self._get_key()
+        if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
+            return self._use_usual_key()
+        if isinstance(error, ClientError) and error.message == NO_KEY:
+            return self._get_key()
+        if isinstance(error, ClientError) and error.message.startswith(TOKEN_CODE):
+            return self._get_token()
+        return None
+
+    @property
+    def _command(self) -> str:
+        return next((word for word in self.arguments if not word.startswith("-")), "")
+
+    def _typed(self, option: str) -> str | None:
+        """Return the last value of an option on the command line."""
+        value = None
+        for word, following in zip(self.arguments, (*self.arguments[1:], None), strict=True):
+            if word == option:
+                value = following
+            elif word.startswith(f"{option}="):
+                value = word.partition("=")[2]
+        return value
+
+    @property
+    def _api(self) -> str:
+        return base_url(self._typed("--api") or os.environ.get(API_VARIABLE) or DEFAULT_API)
+
+    @property
+    def _data_dir(self) -> DataDir:
+        named = self._typed("--data-dir") or os.environ.get("FACECHAIN_DATA_DIR")
+        return DataDir(root=Path(named).expanduser() if named else default_data_dir())
+
+    def _same_data_dir(self) -> str:
+        return f" --data-dir {shlex.quote(str(self._data_dir.root))}" if self._typed("--data-dir") else ""
+
+    def _test_network(self) -> NetworkRecord | None:
+        usual = os.environ.get("FACECHAIN_TESTNET_DIR") or default_data_dir().with_name(FOLDER)
+        for root in (self._data_dir.root.parent, Path(usual).expanduser()):
+            with suppress(OSError, ReportedError):
+                return NetworkRecord.load(root.absolute())
+        return None
+
+    def _use_test_network(self) -> str:
+        """Return the step that is still missing before commands reach a test network."""
+        record = self._test_network()
+        if record is None:
+            return QUICK_WAY
+        first = next(iter(record.nodes.values()))
+        if first.process is None or not first.process.is_running():
+            restart = ["facechain", "testnet", "restart", first.name, "--dir", str(record.root)]
+            return f"start your test network's node with `{shlex.join(restart)}`"
+        if self._typed("--api") or self._typed("--data-dir"):
+            values = {"--api": str(first.url), "--data-dir": str(record.wallet.root)}
+            return f"to use your test network, {changed_command(values, self.arguments)}"
+        return f"to use your test network, run `{record.export_line}`"
+
+    def _get_node(self) -> str | None:
+        for link in filter(is_web_address, self.arguments):
+            with suppress(ClientError):
+                node = read_link(link).node
+                if node != without_credentials(self._api) and not self._typed("--api"):
+                    return f"to ask the link's node, {changed_command({'--api': node}, self.arguments)}"
+        if not is_local_link(self._api) or self._typed("--api"):
+            return None
+        record, data_dir = self._test_network(), self._data_dir
+        is_wallet = record is not None and record.wallet.root == data_dir.root.absolute()
+        if data_dir.genesis_file.exists() and not is_wallet:
+            if self._api != DEFAULT_API or data_dir.run_file.exists():
+                return None
+            return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
+        if record is not None or self._command in {*_WRITERS, "list"}:
+            return self._use_test_network()
+        # A new test network would know none of the images.
+        return "name a node of the network with --api URL"
+
+    def _get_network(self) -> str:
+        if self._typed("--peers") or self._typed("--genesis"):
+            return "get the network's genesis file from one of its members, and name it with --genesis"
+        record = self._test_network()
+        if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
+            return "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"
+        return f"to join your test network, run `{' '.join(join_command(record, peer))}`"
+
+    def _get_key(self) -> str | None:
+        if "/" in (self._typed("--key") or ""):
+            return "check the path of the key file"
+        if names := Keystore(self._data_dir.keys).names():
+            return self._use_usual_key() or f"name one of your keys with --key: {', '.join(names)}"
+        if self._data_dir.genesis_file.exists() or not is_local_link(self._api):
+            return f"create one with `facechain key new author{self._same_data_dir()}`"
+        return self._use_test_network()
+
+    def _use_usual_key(self) -> str | None:
+        key, given = usual_key(self._data_dir), self._typed("--key") or os.environ.get("FACECHAIN_KEY")
+        if key is None or given in {None, key} or "--resume" in self.arguments:
+            return None
+        return changed_command({"--key": key}, self.arguments)
+
+    def _get_token(self) -> str | None:
+        record = self._test_network()
+        if record is None or self._api not in {node.url for node in record.nodes.values()}:
+            return None
+        return None if os.environ.get("FACECHAIN_API_TOKEN") else self._use_test_network()
