@@ -96,7 +96,7 @@ ADVICE_BY_ERRNO: Final = {
     errno.EISDIR: "name a file, not a folder",
     errno.EACCES: "check the owner and mode of the file",
     errno.EEXIST: "choose another name or remove what is there",
-    errno.EADDRINUSE: "choose another port, because another program is using that one",
+    errno.EADDRINUSE: "another program is using that port, so choose another one",
     errno.EADDRNOTAVAIL: "choose an address that belongs to this machine",
     errno.ECONNREFUSED: "start the node or check the address",
     errno.ENOSPC: "free some disk space",
@@ -106,6 +106,11 @@ ADVICE_BY_ERRNO: Final = {
     errno.EMFILE: "raise the limit of open files (ulimit -n)",
 }
 """The next step after an OSError, by errno."""
+
+_BEFORE_ADVICE: Final = re.compile(
+    r"; (?=(add|check|choose|delete|install|name|remove|restore|run|start|stop|try|use) )"
+)
+"""Where the advice begins in the errors of a node's store, settings and sockets, which have only a message."""
 
 _GPU_ADVICE: Final = {
     r"CUDA (error: )?out of memory|(CUBLAS|CUDNN)_STATUS_\w*ALLOC\w*_FAILED": (
@@ -222,9 +227,18 @@ def _explain(error: BaseException) -> tuple[str, str | None]:
     if explained := _explain_gpu(error):
         return explained
     text = _one_line(str(diagnostics() if callable(diagnostics) else error)) or type(error).__name__
+    cause, step = _split(text, error)
+    return "; ".join((cause, *getattr(error, "__notes__", ()))), step
+
+
+def _split(text: str, error: BaseException) -> tuple[str, str | None]:
+    """Split an error's line into the cause and the advice that ends it."""
     advice = advice_of(error)
-    cause = text.removesuffix(f"; {_one_line(advice)}") if advice else text
-    return "; ".join((cause, *getattr(error, "__notes__", ()))), None if cause == text else advice
+    if advice and text.endswith(ending := f"; {_one_line(advice)}"):
+        return text.removesuffix(ending), advice
+    # The client's errors may quote a node, whose words must not pass for facechain's advice.
+    found = None if isinstance(error, ClientError) else _BEFORE_ADVICE.search(text)
+    return (text, None) if found is None else (text[: found.start()], text[found.end() :])
 
 
 def _explain_gpu(error: BaseException) -> tuple[str, str] | None:

@@ -58,7 +58,7 @@ class _Situation:
             return self._get_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
             return self._use_usual_key()
-        if isinstance(error, ClientError) and error.message == NO_KEY:
+        if isinstance(error, ClientError) and error.message.startswith(NO_KEY):
             return self._get_key()
         if isinstance(error, ClientError) and error.message.startswith(TOKEN_CODE):
             return self._get_token()
@@ -125,6 +125,8 @@ class _Situation:
             if self._api != DEFAULT_API or data_dir.run_file.exists():
                 return None
             return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
+        if record is None and self._api != DEFAULT_API and Keystore(data_dir.keys).names():
+            return None  # the user has set up a key and an address
         if record is not None or self._command in {*_WRITERS, "list"}:
             return self._use_test_network()
         # A new test network would know none of the images.
@@ -132,7 +134,7 @@ class _Situation:
 
     def _get_network(self) -> str:
         if self._typed("--peers") or self._typed("--genesis"):
-            return "get the network's genesis file from one of its members, and name it with --genesis"
+            return "give --genesis the file that the network's creator got from `facechain network init`"
         record = self._test_network()
         if record is None or (peer := next(iter(record.nodes.values())).peer) is None:
             return "for a trial, run `facechain testnet up --mine --keep`, which prints how to add a node"

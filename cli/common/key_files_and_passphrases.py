@@ -157,11 +157,16 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     return info
 
 
-def default_key(data_dir: DataDir) -> str:
-    """Return the key that signs a batch without --key. Raises UsageError if there is no `usual_key`."""
+def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
+    """Return the key that signs a batch without --key.
+
+    If there is no `usual_key`, the UsageError also names the option `other_way`, which needs none.
+    """
     key = usual_key(data_dir)
     if key is None:
-        raise UsageError(NO_KEY, advice="name it with --key")
+        raise UsageError(
+            NO_KEY + (f", unless you give {other_way}" if other_way else ""), advice="name it with --key"
+        )
     say_detail(f"signing with the key {key} in {data_dir.root}")
     return key
 

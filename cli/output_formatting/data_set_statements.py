@@ -23,6 +23,7 @@ ONLY_FROM_LINK: Final = (
 NOT_EXACT: Final = "Not exact: other programs may read more from these files. --verbose says what to do."
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
+_NAMES_CHARACTERS_MAX: Final = 50
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
 EXACT: Final = f"Proven: the data set holds no photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
@@ -47,6 +48,10 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
         yield " ".join(filter(None, (proven, unchecked)))
     if proven and found.not_compared:
         yield f"Not compared: {names_text(found.not_compared)}."
+    yield from _limit_lines(found)
+
+
+def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
     for why in found.not_tried:
         if why == NOT_SAMPLED.text:
             yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
@@ -64,11 +69,28 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
 def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
     """Yield what is proven and what is not, a line for each. `proven` is the sentence on the images, if all are."""
     yield proven or ONLY_A_CLAIM
-    yield from proof_lines(found, proven=None)
-    unchecked_labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
-    others = [*(found.not_compared if proven else ()), *(f"the label {name}" for name in unchecked_labels)]
-    if others:
-        yield f"Not compared: {names_text(others)}."
+    yield from _limit_lines(found)
+    files = (*found.not_checked, *(found.not_compared if proven else ()))
+    labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
+    parts = [_few_names(files, "file")] if files else []
+    if labels:
+        named = len(labels) == 1 and not files
+        parts.append(f"the label {names_text(labels)}" if named else _counted(len(labels), "label"))
+    if parts:
+        yield f"Not checked: {', and '.join(parts)}."
+
+
+def _few_names(names: Sequence[str], noun: str) -> str:
+    """Join as many names as fit into a line, and count the others."""
+    count = 1
+    while count < min(len(names), SHOWN_MAX) and len(", ".join(names[: count + 1])) <= _NAMES_CHARACTERS_MAX:
+        count += 1
+    rest = f" and {_counted(len(names) - count, f'more {noun}')}" if names[count:] else ""
+    return names_text(names[:count]) + rest
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def found_images_proven_briefly(count: int) -> str:

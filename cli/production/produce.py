@@ -419,7 +419,7 @@ def produce(
     asked, receipt = making.asked, None
     out = _folder_of_title(asked.title) if out is None else out
     if submit and key is None:
-        key = default_key(target.data_dir)
+        key = default_key(target.data_dir, other_way="--no-submit")
     _check_options(asked, submit=submit, key=key, data_dir=target.data_dir)
     given = {
         "--seed": asked.seed is not None,

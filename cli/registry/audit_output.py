@@ -220,7 +220,7 @@ class AuditOutput(AuditListener):
         self._exact = found.is_exact and self._exact is not False
         self._batches.append(batch_json(found))
         self._codes.add(found.exit_code)
-        if not self._verbose and is_plain_success(found):
+        if not self._verbose and is_plain_success(found) and (found.is_exact or not self._needs_exact):
             self._report(brief_batch_lines(found, is_offline=self._commands.api is None))
             return
         self._report(batch_lines(found))
@@ -241,7 +241,7 @@ class AuditOutput(AuditListener):
         self._not_checked, self._is_plain = (), False
         if found.loose is not None and not found.loose.is_plain:
             self._loose.append(loose_json(found.loose))
-            if not self._verbose and is_plain_success(found.loose):
+            if not (self._verbose or self._needs_exact) and is_plain_success(found.loose):
                 self._report(brief_loose_lines(found.loose, is_offline=self._commands.api is None))
             else:
                 self._report(loose_lines(found.loose))

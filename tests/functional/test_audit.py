@@ -57,11 +57,12 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     brief = capsys.readouterr().out
     assert not re.search(r"  (none|no\b|passed)", brief), brief
     assert "The node showed no withdrawal, but did not prove" in brief
-    assert re.search(r"(?s)\nregistered by .*\ntrust anchor .*\nChecks: \d+ passed.*--verbose", brief)
+    assert re.search(r"(?s)\nauthor .*\ndate .*\nterms ", brief)
     assert output(capsys, *command, "--verbose") == output(capsys, *command)
     assert run([*command, "--verbose"]) == 0
     page = report(capsys)
     assert page.startswith("VERIFIED: registered as AI-generated\n")
+    assert re.search(r"(?s)\nregistered by .*\ntrust anchor .*\nCHECK .* passed", page)
     for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
         assert text in page
     assert "block headers that you have checked" in page

@@ -174,7 +174,7 @@ def test_sample_is_counted_and_proves_no_batch(node, capsys, monkeypatch):
     first = sample()
     assert any(sample() != first for _ in range(10))
     assert 1 <= output(capsys, "audit", "batch/images", "--out", "a.csv")["tried"] < 12
-    assert "12 registered, 12 present, 12 regenerated" in said(capsys, "audit", BATCH, "--regenerate")
+    assert "12 registered, 12 present, 12 regenerated" in said(capsys, "audit", BATCH, "--regenerate", "-v")
 
 
 def test_folder_audit_names_each_bad_image(node, capsys):
@@ -223,7 +223,7 @@ def test_deleted_table_is_missing_if_labels_are_registered(node, capsys):
 def test_batch_with_only_clusters_needs_no_table(node, capsys):
     register(node, BATCH, options={})
     (BATCH / "metadata.jsonl").unlink()
-    assert "labels not checked" in said(capsys, "audit", BATCH)
+    assert "labels not checked" in said(capsys, "audit", BATCH, "-v")
 
 
 def test_only_the_photograph_fails_among_portraits_generated_together(node, capsys, monkeypatch):
@@ -241,7 +241,7 @@ def test_withdrawn_and_erased_images_may_be_absent(keeper, capsys):
     batch.files[1].rename("gone.png")
     said(capsys, "audit", BATCH, code=1)
     said(capsys, "erase", "gone.png", "--key", "sam", "--wait", "1")
-    assert "2 withdrawn or erased" in said(capsys, "audit", BATCH, "--proof", "p")
+    assert "2 withdrawn or erased" in said(capsys, "audit", BATCH, "--proof", "p", "-v")
     assert "2 withdrawn or erased" in said(capsys, "verify", BATCH, "p")
     said(capsys, "retract", batch.parts[0].hex(), "--reason", "all bad", "--key", "sam", "--wait", "1")
     assert "all bad" in said(capsys, "audit", BATCH, code=7)
@@ -288,7 +288,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     verify = ("verify", BATCH, "p", "--regenerate", "--network", node.genesis.network_id.hex())
     text = said(capsys, *verify)
     assert "Proven:" in text
-    assert "Withdrawals of single images rest on the node's word" in text
+    assert "does not rule out that single images were withdrawn" in text
     assert "Proven: for the image" in said(capsys, "verify", batch.files[0], *verify[2:])
     said(capsys, *verify[:-1], "1" * 64, code=2)
     batch.files[1].unlink()
@@ -301,7 +301,7 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keepe
     shutil.copytree(BATCH, "unnamed")
     assert "is not on this node's chain" in said(capsys, "audit", BATCH, code=1)
     said(capsys, "submit", "--batch", BATCH, "--key", "sam", "--wait", 1)
-    text = said(capsys, "audit", BATCH, "--regenerate", *generator)
+    text = said(capsys, "audit", BATCH, "--regenerate", "-v", *generator)
     assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
     assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed")

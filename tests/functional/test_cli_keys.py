@@ -130,12 +130,12 @@ def test_passphrases_that_differ_are_asked_for_again(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "arguments, code, message",
     [
-        (("key", "show", "nobody"), 1, r"error: key 'nobody' not found: there is no file .*; .*"),
-        (("key", "new", "bad/name"), 3, r"error: 'bad/name' is not a valid key name; use .*"),
-        (("key", "new", "alice"), 3, r"error: the new passphrase for key alice is needed, .*; .*"),
+        (("key", "show", "nobody"), 1, r"error: key 'nobody' not found: there is no file .*\nnext: .*"),
+        (("key", "new", "bad/name"), 3, r"error: 'bad/name' is not a valid key name\nnext: use .*"),
+        (("key", "new", "alice"), 3, r"error: the new passphrase for key alice is needed, .*\nnext: .*"),
     ],
 )
-def test_failures_are_one_line_and_a_code(
+def test_failures_are_a_cause_a_step_and_a_code(
     arguments: tuple[str, ...], code: int, message: str, tmp_path: Path
 ) -> None:
     done = facechain(tmp_path, *arguments)
@@ -143,15 +143,15 @@ def test_failures_are_one_line_and_a_code(
     assert re.fullmatch(message + r"\n", done.stderr), done.stderr
 
 
-def test_a_node_that_is_down_is_one_line_and_a_code(tmp_path: Path, silent: str) -> None:
+def test_a_node_that_is_down_is_a_cause_a_step_and_a_code(tmp_path: Path, silent: str) -> None:
     done = facechain(tmp_path, "role", "list", "--api", silent)
     assert (done.returncode, done.stdout) == (4, "")
-    assert re.fullmatch(rf"error: could not reach the node at {silent}: .* refused; .*\n", done.stderr), (
-        done.stderr
-    )
+    assert re.fullmatch(
+        rf"error: could not reach the node at {silent}: .* refused\nnext: .*\n", done.stderr
+    ), done.stderr
 
 
-def test_wrong_passphrase_is_refused_in_one_line(tmp_path: Path) -> None:
+def test_wrong_passphrase_is_refused(tmp_path: Path) -> None:
     facechain(tmp_path, "key", "new", "alice", FACECHAIN_PASSPHRASE="right")
     command = (
         "network",
@@ -167,7 +167,7 @@ def test_wrong_passphrase_is_refused_in_one_line(tmp_path: Path) -> None:
     )
     done = facechain(tmp_path, *command, FACECHAIN_PASSPHRASE="wrong")
     assert (done.returncode, done.stdout) == (5, "")
-    assert done.stderr == "error: wrong passphrase for key 'alice'; try again\n"
+    assert done.stderr == "error: wrong passphrase for key 'alice'\nnext: try again\n"
 
 
 def test_every_option_has_an_environment_variable(tmp_path: Path) -> None:

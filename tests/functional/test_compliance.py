@@ -50,7 +50,8 @@ def test_each_measure_is_told_with_what_shows_it(tmp_path: Path, keeper: ApiThre
     assert (code, found["1.1.1"], found["1.1.2"], found["1.1.3"]) == (2, "done", "not done", "done")
     assert (found["3.1"], found["3.3"]) == ("done", "done")
     assert states(capsys, batch)[1]["3.1"] == "not done", "nobody trusts a certificate for trials"
-    assert run(["compliance", batch]) == 2
+    link = f"{keeper.url}/statement/{batch}?network={keeper.genesis.network_id.hex()}"
+    assert run(["compliance", link]) == 2
     assert "images of 64 pixels are too small" in capsys.readouterr().out
 
 

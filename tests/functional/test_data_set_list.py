@@ -237,9 +237,13 @@ def test_command_pages_marks_withdrawals_and_escapes_the_nodes_text(capsys, tmp_
         assert output(capsys, "list", "--api", node.url)["data_sets"] == []
         node._call(fill(node.node))
         assert run(["list", "new", "--limit", "1", "--api", node.url]) == 0
+        (line,) = capsys.readouterr().out.splitlines()
+        assert line.isprintable()
+        assert re.fullmatch(r'[0-9a-f]{12}  .*  WITHDRAWN: ".*"  \S+\?network=\w+', line)
+        assert run(["list", "new", "--limit", "1", "--api", node.url, "--verbose"]) == 0
         out, err = capsys.readouterr()
         assert re.match("[0-9a-f]{12}  WITHDRAWN", out)
-        assert [line.isprintable() for line in out.splitlines()] == [True] * 6
+        assert [line.isprintable() for line in out.splitlines()] == [True] * 7
         assert "?network=" in out
         assert "the node's word" in err
         (older,) = output(capsys, *shlex.split(err.partition("Next page: facechain")[2]))["data_sets"]

@@ -215,7 +215,7 @@ def test_stranger_restores_a_batch_from_its_proof_without_a_node(keeper, client,
     with pytest.raises(InterruptedError):
         restore_batch(FACES / "batch.fcproof", Path("restored"), network=network, on_progress=stop)
     capsys.readouterr()
-    assert run([*restore, "--trust-network", network]) == 0
+    assert run([*restore, "--trust-network", network, "--verbose"]) == 0
     out, err = capsys.readouterr()
     assert "2 from an earlier run" in out
     assert "nothing is known of withdrawals after" in err

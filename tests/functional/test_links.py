@@ -66,7 +66,7 @@ def test_a_link_is_all_that_fetch_and_the_later_audit_need(host, capsys):
     shutil.make_archive("packed", "zip", ".", "test-people")
     Path("test-people").rename("moved")
     for number, subject in enumerate(("moved", "packed.zip", str(link))):
-        assert run(["audit", subject, "--proof", f"{number}.fcproof"]) == 0
+        assert run(["audit", subject, "--verbose", "--proof", f"{number}.fcproof"]) == 0
         answer = report(capsys)
         assert all(text in answer for text in (ONLY_THE_LINK, "Test people", link.batch.hex()))
         assert run(["verify", "moved", f"{number}.fcproof", "--network", link.network.hex()]) == 0
@@ -187,7 +187,7 @@ def test_another_node_stands_in_when_the_remembered_one_is_gone(host, capsys, mo
     (remembered,) = Path("stranger/fetched").iterdir()
     assert "secret" not in remembered.read_text()
     code, error = failure(capsys, "audit", "test-people")
-    assert (code, "name another node" in error) == (4, True)
+    assert (code, "facechain verify test-people" in error) == (4, True)
     assert run(["audit", "test-people", "--api", host.url]) == 0
     monkeypatch.setenv("FACECHAIN_API", host.url)
     assert run(["audit", "test-people"]) == 0
@@ -208,7 +208,7 @@ def test_the_start_of_an_id_names_a_batch(host, capsys):
     link = publish(host)
     batch, options = link.batch.hex(), ("--api", host.url, "--trust-network", link.network.hex())
     for command in ("audit", "fetch"):
-        assert run([command, batch[:13].upper(), *options]) == 0
+        assert run([command, batch[:13].upper(), "--verbose", *options]) == 0
         answer = report(capsys)
         assert batch in answer
         assert SUBMITTER.public.hex() in answer

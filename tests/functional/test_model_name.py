@@ -61,7 +61,7 @@ def test_the_model_of_a_mark_is_registered_and_shown_everywhere(
 
     node.node.blocks_after_submit = 1
     receipt = output(capsys, *submit(out, "--wait", "1"))
-    assert f"{label} (weights {digest.hex()})" in " ".join(printed(capsys, "audit", str(image)).split())
+    assert f"{label} (weights {digest.hex()})" in " ".join(printed(capsys, "audit", str(image), "-v").split())
     assert f"(model: {label})" in " ".join(
         printed(capsys, "detect", str(tmp_path / "images" / image.name)).split()
     )

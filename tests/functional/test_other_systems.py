@@ -14,7 +14,7 @@ import pytest
 from facechain.cli.main import COMMANDS, ON_WINDOWS
 from facechain.cli.testnet.process import IMPORT_ROOT
 from support.chain import SUBMITTER
-from support.commands import output
+from support.commands import joined, output
 from support.faces import made_faces, write_folder
 from support.portrait import portrait_file
 from support.submitting import submit
@@ -109,7 +109,7 @@ def test_windows_anonymises_and_ends_a_review_on_ctrl_c(data_dir, tmp_path) -> N
 def test_on_windows_every_other_command_says_what_it_needs(data_dir) -> None:
     others = [name for name in COMMANDS if name not in ON_WINDOWS]
     _, err = run_on("windows", *([name, "-h"] for name in others), code=5)
-    assert [line.partition(";")[0] for line in err.splitlines()] == [
+    assert [line.partition(";")[0] for line in joined(err).splitlines()] == [
         f"error: 'facechain {name}' needs Linux or macOS" for name in others
     ]
 

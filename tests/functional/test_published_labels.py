@@ -98,7 +98,7 @@ def test_fetched_labels_are_checked_and_no_change_can_be_hidden(batch, capsys):
     with NodeClient() as node:
         assert set(node.audit_batch(faces, regenerate=False).labels.checked) == set(result["labels"])
     for command in ("audit", "verify"):
-        assert "person_id" in said(capsys, command, "faces")
+        assert "person_id" in said(capsys, command, "faces", "-v")
 
     for person, code in (("Ann", 0), ("Bob", 2)):
         (faces / "own.csv").write_text(f"file_name,person,{MARKUP}\nimages/00000000.png,{person},1\n")
@@ -133,7 +133,7 @@ def test_audit_asks_the_node_for_labels_that_did_not_travel(batch, capsys, form)
     fetch(capsys, submit(batch))
     faces = Path("faces")
     intact = str(FORMS[form](faces, Path("intact")))
-    assert "have their registered labels." in said(capsys, "audit", intact)
+    assert "have their registered labels." in said(capsys, "audit", intact, "-v")
     assert "as far as they were checked" in said(capsys, "verify", intact, "faces/batch.fcproof")
     write_metadata(faces, [row | {"person": "Eve"} for row in read_metadata(faces)])
     changed = FORMS[form](faces, Path("changed"))
@@ -197,7 +197,7 @@ def test_labels_beyond_the_download_limit_are_named_as_not_checked(batch, capsys
         monkeypatch.setattr(
             "facechain.node.client.auditing.data_set.label_comparison.DOWNLOAD_BYTES_MAX", limit
         )
-        assert sentence in said(capsys, "audit", copy)
+        assert sentence in said(capsys, "audit", copy, "-v")
 
 
 @pytest.mark.parametrize("option", ["private", "encrypt", "unpublished"])

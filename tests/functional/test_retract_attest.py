@@ -130,7 +130,7 @@ def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture
     assert "this is not the seed of the batch; pass the author's seed with --seed" in text
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None
     folder = str(faces["images"])
-    assert run(["audit", folder, "--regenerate"]) == 0
+    assert run(["audit", folder, "--regenerate", "--verbose"]) == 0
     assert all("regenerated on this machine" in line for line in report(capsys).splitlines())
 
 
@@ -181,7 +181,7 @@ def test_the_id_that_submit_prints_is_taken_by_retract_and_audit(
     batch: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
     output(capsys, "retract", batch["id"], "--record", "2", "--reason", "no", "--key", "sam", "--wait", "1")
-    assert run(["audit", batch["id"]]) == 7
+    assert run(["audit", batch["id"], "--verbose"]) == 7
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == ["VERIFIED", "VERIFIED", "WITHDRAWN", "VERIFIED"]
     assert run(["audit", batch["id"], "--proof", str(tmp_path / "proof")]) == 7
@@ -231,7 +231,7 @@ def test_the_group_of_a_receipt_leads_to_its_parts(tmp_path: Path, capsys: Captu
     Image.new("RGB", (48, 48), (9, 8, 7)).save(folder / "larger.png")
     receipt = output(capsys, *submit(folder))
     first, second = receipt["batches"]
-    assert run(["audit", receipt["group"]]) == 0
+    assert run(["audit", receipt["group"], "--verbose"]) == 0
     assert "3 audited: 3 verified" in capsys.readouterr().err
     error = refused(capsys, 3, "retract", receipt["group"], "--record", "0", "--reason", "x", "--key", "sam")
     assert f"one of the parts: {first}, {second}" in error

@@ -146,7 +146,10 @@ def test_a_node_that_is_down_loses_nothing(
     monkeypatch.setenv("FACECHAIN_API", f"http://127.0.0.1:{free_ports(1)[0]}")
     code, err = failure(capsys, *submit(path))
     assert code == 4
-    assert "kept in the outbox; to send it, run `facechain submit --resume`" in err
+    assert (
+        "kept in the outbox; start the node or check the address, and then run `facechain submit --resume`"
+        in err
+    )
     assert failure(capsys, "submit", "--resume")[0] == 4
     thread = serve(monkeypatch)
     try:
@@ -168,7 +171,10 @@ def test_what_a_program_left_is_resumed_by_the_command(
     ):
         client.submit([make_picture(1).data], key=SUBMITTER)
     code, err = failure(capsys, "submit", "--resume")
-    assert (code, "its key is not known; name the key with --key" in err) == (3, True)
+    assert (
+        code,
+        "its key is not known; the batch is kept in the outbox; name the key with --key" in err,
+    ) == (3, True)
     (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
     assert "submit the same list again" in receipt["objects"]["skipped"]
@@ -330,7 +336,10 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
         (["submit"], "--batch PATH or --resume"),
         (["submit", "--resume", "--dry-run"], "--dry-run cannot be used with --resume"),
         (["submit", "--batch", str(tmp_path), "--resume"], "--batch PATH or --resume"),
-        (["submit", "--batch", str(tmp_path)], "a key is needed to sign the batch; name it with --key"),
+        (
+            ["submit", "--batch", str(tmp_path)],
+            "a key is needed to sign the batch; name one of your keys with --key",
+        ),
     ):
         code, err = failure(capsys, *arguments)
         assert code == 3, err

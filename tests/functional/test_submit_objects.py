@@ -51,11 +51,11 @@ def test_a_node_that_has_lost_a_batch_gets_its_images_again(data_dir, tmp_path, 
 
 def test_the_only_key_signs_and_several_are_listed(keeper, data_dir, tmp_path, capsys):
     command = ["submit", "--batch", str(images(tmp_path / "images"))]
-    assert "has the keys sam, stranger" in failure(capsys, *command)[1]
+    assert "--key: sam, stranger" in failure(capsys, *command)[1]
     produce = ("produce", "--count", "1", "--out", str(tmp_path / "out"))
     assert "--no-submit; " in failure(capsys, *produce)[1]
     (data_dir / "keys/stranger.pem").unlink()
-    assert run(command) == 0
-    assert "signing with sam, the only key" in capsys.readouterr().err
+    assert run([*command, "--verbose"]) == 0
+    assert "signing with the key sam" in capsys.readouterr().err
     (data_dir / "keys/sam.pem").unlink()
     assert "facechain key new" in failure(capsys, *command)[1]

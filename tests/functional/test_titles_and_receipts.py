@@ -1,7 +1,6 @@
 """`--title`, the closing output of `submit` and `produce`, and the ids that they print."""
 
 import json
-import shlex
 import shutil
 import sys
 from pathlib import Path
@@ -52,7 +51,7 @@ def test_all_parts_name_a_title_stage_that_no_other_batch_has(two_parts, keeper,
     assert headers[0]["clustering"] == headers[1]["clustering"] != headers[2]["clustering"]
     assert headers[0]["model"] == headers[2]["model"]
     assert titled_stages(keeper) == ["Test people"] * 2
-    assert run(submit(two_parts, "--model", "m", *privacy)) == 0
+    assert run(submit(two_parts, "--model", "m", "--verbose", *privacy)) == 0
     printed = capsys.readouterr().out
     assert ("facechain fetch" in printed) is (not privacy)
     assert all(text in printed for text in ("Test people", SUBMITTER.public.hex()[:12], first["link"]))
@@ -121,9 +120,9 @@ def test_stopped_run_keeps_its_generator_and_may_lose_its_title(keeper, capsys, 
     assert "because the stopped run began with it" in notes
     assert titled_stages(keeper) == []
     assert not any("Secret" in Path("out", name).read_text() for name in ("README.md", "croissant.json"))
-    assert "To fetch it:" in printed
+    assert printed.startswith("PUBLISHED")
     assert json.loads(Path("out/batch.json").read_text())["seed"] not in printed
-    assert run([*shlex.split(printed.splitlines()[-1])[1:], "--out", "fetched"]) == 0
+    assert run(["fetch", printed.partition("\nlink")[2].split()[0], "--out", "fetched"]) == 0
 
 
 def test_stopped_run_of_celeba_is_not_replaced_by_portraits(capsys, silent, monkeypatch):

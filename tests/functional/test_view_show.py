@@ -90,7 +90,8 @@ def test_a_viewer_sees_what_the_node_cannot_read(private: Private, capsys: Captu
     assert (answer["images"], answer["missing"], answer["damaged"]) == (3, [], [])
     assert contents(private.out) == contents(private.images)
     assert private.out.stat().st_mode & 0o077 == 0
-    assert output(capsys, *private.shown())["images"] == 3, "the same again is no conflict"
+    link = output(capsys, "outbox", "receipt", private.id)["link"]
+    assert output(capsys, *private.shown(link))["images"] == 3, "the same again is no conflict"
 
 
 def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys: Capture) -> None:

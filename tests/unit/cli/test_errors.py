@@ -1,8 +1,10 @@
-"""Every error ends as one line on stderr and the exit code that the documentation promises."""
+"""Every error ends as its cause and next step on stderr, and the exit code that the documentation promises."""
 
 import errno
 import os
+import re
 from importlib import import_module
+from pathlib import Path
 
 import aiohttp
 import click
@@ -15,9 +17,11 @@ from facechain.cli.errors import (
     RefusedError,
     UnreachableError,
     UsageError,
+    changed_command,
     report,
 )
 from facechain.consensus.base.errors import DecodeError
+from facechain.node.store.errors import StoreLocked
 
 
 def os_error(number: int, filename: str | None = None) -> OSError:
@@ -36,28 +40,38 @@ class Tagged(Exception):
 CASES = [
     (NotFoundError("no image abc"), 1, "error: no image abc"),
     (UsageError("--peers", expected="HOST:PORT", got="x"), 3, "error: --peers: expected HOST:PORT, got x"),
-    (UnreachableError("no node", advice="start one"), 4, "error: no node; start one"),
+    (UnreachableError("no node", advice="start one"), 4, "error: no node\nnext: start one"),
     (RefusedError("not allowed"), 5, "error: not allowed"),
     (CommandError("checked", got="other bytes"), 2, "error: checked: got other bytes"),
     (Tagged(), 4, "error: node: expected an answer, got silence"),
     (DecodeError("header", expected=160, got=3), 2, "error: decode-error: header: expected 160, got 3"),
-    (os_error(errno.ENOENT, "a.png"), 3, "error: a.png: No such file or directory; check the path"),
+    (os_error(errno.ENOENT, "a.png"), 3, "error: a.png: No such file or directory\nnext: check the path"),
     (
         ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused"),
         4,
-        "error: Connection refused; nothing",
+        "error: Connection refused\nnext: start the node",
     ),
-    (os_error(errno.EADDRINUSE), 5, "error: Address already in use; another program is using that port"),
+    (
+        os_error(errno.EADDRINUSE),
+        5,
+        "error: Address already in use\nnext: another program is using that port",
+    ),
     (TimeoutError("no answer\nin 5 s"), 4, "error: no answer in 5 s"),
     (ModuleNotFoundError("no", name="torch.nn"), 5, "install the extra 'producer' with: "),
     (ModuleNotFoundError("no", name="cv2"), 5, "pip install opencv-python-headless=="),
     (ModuleNotFoundError("no module x", name="facechain.x"), 70, "error: unexpected ModuleNotFoundError"),
     (ModuleNotFoundError("no", name="sklearn"), 5, "install the extra 'generate'"),
-    (RuntimeError("CUDA error: out of memory\nCUDA kernel errors might"), 5, "the GPU is out of memory; end"),
-    (RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling"), 5, "the GPU is out of memory; end"),
+    (
+        RuntimeError("CUDA error: out of memory\nCUDA kernel errors might"),
+        5,
+        "the GPU is out of memory (CUDA",
+    ),
+    (RuntimeError("CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling"), 5, "next: lower --micro-batch"),
     (RuntimeError("CUDA error: device-side assert triggered"), 70, "this is a bug"),
     (ZeroDivisionError("division"), 70, "error: unexpected ZeroDivisionError: division; this is a bug in"),
     (aiohttp.ServerDisconnectedError(), 4, "error: Server disconnected"),
+    (StoreLocked(Path("s"), holder="process 7"), 5, "process 7\nnext: stop that node first"),
+    (RefusedError("a node says; run this"), 5, "error: a node says; run this\n"),
     (click.Abort(), 130, "interrupted"),
     (KeyboardInterrupt(), 130, "interrupted"),
     (click.BadParameter("must be whole"), 3, "must be whole"),
@@ -65,13 +79,14 @@ CASES = [
 
 
 @pytest.mark.parametrize("error,code,line", CASES, ids=lambda value: type(value).__name__)
-def test_error_becomes_one_line_and_a_code(
+def test_error_becomes_a_message_and_a_code(
     error: BaseException, code: int, line: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert report(error) == code
     out, err = capsys.readouterr()
     assert line in err
-    assert (out, err.count("\n")) == ("", 1)
+    assert out == ""
+    assert re.fullmatch(r".*\n(next: .*\n)?", err)
 
 
 @pytest.mark.parametrize(
@@ -116,6 +131,19 @@ def test_traceback_is_shown_on_request_only(capsys: pytest.CaptureFixture[str]) 
     assert "Traceback" not in capsys.readouterr().out
     report(ValueError("odd"))
     assert "ValueError: odd" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "arguments, advice",
+    [
+        (["submit", "--key", "a", "--title", "$(x) y"], "run `facechain submit --title '$(x) y' --key b`"),
+        (["submit", "--key=a"], "run `facechain submit --key b`"),
+        (["produce", "--seed", "secret"], "run the command again with --key b"),
+        (["submit", "--api", "https://me:secret@node.example"], "run the command again with --key b"),
+    ],
+)
+def test_advice_repeats_the_command_but_no_secret(arguments: list[str], advice: str) -> None:
+    assert changed_command({"--key": "b"}, arguments) == advice
 
 
 def test_broken_pipe_is_silent(capsys: pytest.CaptureFixture[str]) -> None:

@@ -72,7 +72,16 @@ def test_the_first_screen_has_the_main_commands(arguments, capsys, monkeypatch) 
     page = "".join(capsys.readouterr())
     assert len(page.splitlines()) <= 50
     shown = re.findall(r"(?m)^  (\w+)  ", page)
-    assert shown[:8] == ["demo", "testnet", "node", "produce", "submit", "list", "fetch", "audit"]
+    assert shown[:6] == ["demo", "testnet", "node", "produce", "generate", "submit"]
+    assert shown[6:10] == ["list", "fetch", "audit", "verify"]
+
+
+def test_the_short_help_of_produce_says_how_to_choose_people(capsys, monkeypatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert run(["produce", "-h"]) == 0
+    assert {"--with", "--per-person", "--variety"} <= set(
+        re.findall(r"(?m)^  (--\S+)", capsys.readouterr().out)
+    )
 
 
 def test_the_program_prints_the_sections_in_order(capsys) -> None:

@@ -55,13 +55,15 @@ def test_who_reads_the_output_and_goes_away_does_not_make_it_not_found() -> None
 
 
 @pytest.mark.parametrize("arguments", [["nonsense"], ["--nonsense"]])
-def test_usage_error_is_one_line_and_exit_3(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_usage_error_has_a_next_step_and_exit_3(
+    arguments: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
     assert run(arguments) == 3
     out, err = capsys.readouterr()
     assert out == ""
     assert err.startswith("error: No such")
     assert err.endswith("see 'facechain -h'\n")
-    assert err.count("\n") == 1
+    assert [line.partition(":")[0] for line in err.splitlines()] == ["error", "next"]
 
 
 def test_no_command_shows_the_help_on_stderr(capsys: pytest.CaptureFixture[str]) -> None:

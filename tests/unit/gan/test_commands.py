@@ -211,7 +211,7 @@ def test_paper_preset_prints_its_deviations(tmp_path: Path) -> None:
 @pytest.mark.parametrize("preset", ["ppsa-perceptual", "ppsa-matching"])
 def test_a_preset_that_improves_a_generator_asks_for_one(preset, tmp_path, capsys):
     assert run(["train", "--data", "missing", "--out", str(tmp_path / "run"), "--preset", preset]) == 3
-    (line,) = capsys.readouterr().err.splitlines()
+    line, _ = capsys.readouterr().err.splitlines()
     assert f"{preset} improves a trained generator" in line
 
 

@@ -74,8 +74,8 @@ def test_unusable_passphrase_is_a_usage_error(content: bytes, tmp_path: Path, ca
 def test_without_terminal_the_ways_to_give_a_passphrase_are_named(capsys: Capture) -> None:
     code, err = failure(capsys, "key", "new", "alice")
     assert code == 3
-    assert "no terminal to ask for it; set FACECHAIN_PASSPHRASE, or name a file" in err
-    assert err.endswith("name a file with --passphrase-file\n")
+    assert "neither FACECHAIN_PASSPHRASE nor --passphrase-file gives it, and there is no terminal" in err
+    assert "run `facechain key new alice --no-passphrase`" in err
 
 
 def test_without_terminal_the_ways_to_give_a_copy_s_passphrase_are_named(

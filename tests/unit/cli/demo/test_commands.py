@@ -80,7 +80,7 @@ def test_without_its_extra_nothing_is_started(
     out, err = capsys.readouterr()
     assert out == ""
     assert "install the extra 'generate'" in err
-    assert err.count("\n") == 1
+    assert [line.partition(":")[0] for line in err.splitlines()] == ["error", "next"]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from facechain.cli.main import run
 from facechain.gan.batch.engine import LocalEngine
 from facechain.gan.batch.unfinished_run import LOG_FILE, PIXELS_FILE, RUN_FILE, open_run
 from support.cluster_charts import skip_charts
-from support.commands import output
+from support.commands import joined, output
 from support.faces import made_faces, write_folder
 from support.onnx_generators import write_portraits
 
@@ -78,7 +78,7 @@ def check_like_unbroken(capsys, result, *options):
 
 def refusal(capsys, *options):
     assert run([*COMMAND, *options]) == 3
-    return capsys.readouterr().err.splitlines()[-1]
+    return joined(capsys.readouterr().err).splitlines()[-1]
 
 
 def test_a_private_run_that_is_stopped_twice_keeps_its_random_seed_in_the_data_directory_only(engine, capsys):

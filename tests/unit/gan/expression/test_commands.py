@@ -14,6 +14,7 @@ from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.expression import config
 from facechain.gan.expression.classes import CLASSES
 from facechain.gan.expression.training_run import DEFAULT_CHECKPOINT_IMAGES
+from support.commands import joined
 from support.deadline import wait_until
 from support.expressions import expression_files, grey_png, made_expression, table, unpacked, zipped
 from support.warm_start import warm_facechain
@@ -287,4 +288,4 @@ def test_bad_input_ends_in_one_line_and_the_right_code(
     assert run(given) == ExitCode.USAGE
     err = capsys.readouterr().err
     assert told in err
-    assert err.strip().splitlines()[-1].startswith("error: ")
+    assert joined(err).strip().splitlines()[-1].startswith("error: ")

@@ -20,6 +20,7 @@ from facechain.media.anonymization.detection import FaceSearch, yunet
 from facechain.media.anonymization.detection.centerface import OUTPUTS, CenterFace
 from facechain.media.anonymization.detection.yunet import FILE, REPOSITORY
 from facechain.media.errors import ConfigError, MissingPackageError
+from support.commands import joined
 from support.photographs import YUNET, file_of, needs_yunet, scene
 
 
@@ -89,7 +90,7 @@ def test_without_a_connection_the_download_fails_at_once_with_one_message(tmp_pa
         command = [sys.executable, "-m", "facechain", "anonymize", tmp_path, "--out", tmp_path / "out"]
         environment = inherited | hub | {"HF_HUB_DISABLE_TELEMETRY": "1", "no_proxy": "127.0.0.1"}
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr.count("\n")) == (3, 1), done.stderr
+    assert (done.returncode, joined(done.stderr).count("\n")) == (3, 1), done.stderr
     assert "cannot download the face detector" in done.stderr
 
 
