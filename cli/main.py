@@ -266,7 +266,9 @@ def main() -> None:
 
 
 def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
-    if not (IS_POSIX and advice_of(error)):  # Windows has no keys, nodes or test networks
+    if not IS_POSIX:  # Windows has no keys, nodes or test networks
+        return None
+    if not (advice_of(error) or isinstance(error, click.MissingParameter)):
         return None
     from .next_steps import fitted_step
 

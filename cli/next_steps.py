@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import click
+
 from ..consensus.base.exit_codes import ReportedError
 from ..media.dataset.link import is_web_address
 from ..media.system.trial_hint import QUICK_WAY
@@ -54,6 +56,8 @@ class _Situation:
             return self._get_node()
         if advice == MISSING_GENESIS_ADVICE:
             return self._get_network()
+        if isinstance(error, click.MissingParameter) and self._command in {"retract", "erase"}:
+            return self._add_usual_key() if error.param and error.param.name == "key" else None
         if isinstance(error, KeyNotFound) and self._command in _WRITERS:
             return self._get_key()
         if isinstance(error, NodeRefused) and error.code == NO_ROLE and self._command in _WRITERS:
@@ -150,10 +154,15 @@ class _Situation:
         return self._use_test_network()
 
     def _use_usual_key(self) -> str | None:
-        key, given = usual_key(self._data_dir), self._typed("--key") or os.environ.get("FACECHAIN_KEY")
-        if key is None or given in {None, key} or "--resume" in self.arguments:
+        """Advise the key that publishes, if the user has named another."""
+        given = self._typed("--key") or os.environ.get("FACECHAIN_KEY")
+        if given in {None, usual_key(self._data_dir)} or "--resume" in self.arguments:
             return None
-        return changed_command({"--key": key}, self.arguments)
+        return self._add_usual_key()
+
+    def _add_usual_key(self) -> str | None:
+        key = usual_key(self._data_dir)
+        return None if key is None else changed_command({"--key": key}, self.arguments)
 
     def _get_token(self) -> str | None:
         record = self._test_network()

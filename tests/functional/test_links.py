@@ -235,9 +235,21 @@ def test_a_link_has_the_nodes_public_address():
         assert str(publish(host)).startswith("https://node.example/faces/statement/")
 
 
+def test_a_title_or_an_address_in_the_wrong_place_leads_to_the_list(host, capsys, monkeypatch):
+    batch = publish(host).batch.hex()[:12]
+    run(["list", host.url])
+    commands = [capsys.readouterr().err.splitlines()[0].partition("run: ")[2]]
+    monkeypatch.setenv("FACECHAIN_API", host.url)
+    network = ("--trust-network", host.genesis.network_id.hex())
+    commands.append(failure(capsys, "fetch", "test-people", *network)[1].split("`")[1])
+    for command in commands:
+        assert run(shlex.split(command)[1:]) == 0
+        assert capsys.readouterr().out.startswith(batch)
+
+
 def test_the_python_client_follows_no_link_in_a_string(host):
     link = publish(host)
-    with NodeClient() as node, pytest.raises(UsageError, match="is not the id of a batch"):
+    with NodeClient() as node, pytest.raises(UsageError, match=r"is not the id of a batch.*read_link"):
         node.fetch(str(link))
 
 

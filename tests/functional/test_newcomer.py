@@ -37,12 +37,12 @@ def test_the_printed_advice_leads_to_a_published_data_set(tmp_path, silent) -> N
         assert (printed.split()[0], refusals) == ("PUBLISHED:", 2)
 
         for key in ("alice", "admin"):  # one does not exist, and the other may not publish
-            printed, refusals = persist(user, f"{PRODUCE} --wait 1 --key {key} --out {key}")
+            printed, refusals = persist(user, f"facechain submit --batch faces --key {key}")
             assert ("PUBLISHED: 2 images" in printed, refusals) == (True, 1)
 
         user.follow(new_terminal)
         printed, refusals = persist(user, "facechain list")
-        assert (printed.count(" 2 images "), refusals) == (3, 1)
+        assert (printed.count(" 2 images "), refusals) == (1, 1)
 
         user.follow(Step("facechain testnet kill node-1\n"))
         assert persist(user, "facechain list")[1] == 1
@@ -52,3 +52,7 @@ def test_the_printed_advice_leads_to_a_published_data_set(tmp_path, silent) -> N
         assert "the token is missing" in attempt(user, "facechain submit --batch faces")
         printed, refusals = persist(user, "facechain submit --batch faces")
         assert (printed.split()[0], refusals) == ("PUBLISHED:", 1)
+
+        link = re.findall(r"http\S+", printed)[0]
+        printed, refusals = persist(user, f"facechain retract '{link}' --reason trial")
+        assert (printed.split()[0], refusals) == ("withdrawal", 1)

@@ -55,7 +55,7 @@ def test_portraits_follow_their_options_and_are_reproduced_from_the_chain(capsys
     generator = ("--generator", str(write_portraits(Path("p.onnx"))))
     options = (*generator, "--count", "10", "--per-person", "4", "--with", "sex=female", "--seed", "s")
     options += ("--with", "age=30-49,20-29", "--micro-batch", "3")
-    assert run(produce(*options)) == 0
+    assert run(produce(*options, "--verbose")) == 0
     assert "using --clusters 1" in capsys.readouterr().err
     rows = table()
     assert [row["person"] for row in rows] == [0] * 4 + [1] * 4 + [2] * 2

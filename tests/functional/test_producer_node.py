@@ -93,9 +93,16 @@ def registered(node):
     )
 
 
+def test_the_line_of_a_round_ends_with_its_link(clock, keeper, capsys):
+    assert run([*COMMAND, "--batches", "1"]) == 0
+    (line,) = capsys.readouterr().out.splitlines()
+    assert run(["fetch", line.split()[-1], "--out", "fetched"]) == 0
+    assert line.endswith(f"?network={keeper.genesis.network_id.hex()}")
+
+
 def test_rounds_keep_their_pace_and_their_limits_over_restarts(produce, clock, keeper, data_dir):
     clock.actions = [nothing]
-    made, log = produce("--every", "10m")
+    made, log = produce("--every", "10m", "--verbose")
     assert ([line["round"] for line in made], clock.pauses) == ([1, 2], [600, 600])
     assert log.count("using --clusters") == 1
     assert registered(keeper) == written()

@@ -73,7 +73,8 @@ def private(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) 
 
 
 def grant(capsys: Capture, private: Private, *more: str) -> str:
-    receipt = output(capsys, "view", "grant", private.id, "vera", "--key", "sam", "--wait", "1", *more)
+    link = output(capsys, "outbox", "receipt", private.id)["link"]
+    receipt = output(capsys, "view", "grant", link, "vera", "--key", "sam", "--wait", "1", *more)
     return str(receipt["id"])
 
 

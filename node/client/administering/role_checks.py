@@ -134,8 +134,7 @@ async def check_rotation(client: NodeApi, key: bytes, *, force: bool) -> list[st
     if is_harmful and not force:
         raise RefusedError(
             text,
-            advice="first get the votes that `facechain checkpoint show` lists as missing; or grant the role to the "
-            "new key, wait for a checkpoint, and revoke the old one; --force rotates anyway",
+            advice="first get the votes that `facechain checkpoint show` lists as missing, or add --force",
         )
     return [text, *_link_limit(checkpoints)]
 

@@ -8,7 +8,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from ....media.dataset.link import BatchLink, is_public_address, parse_link
+from ....media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
 from .node_url import without_credentials
@@ -70,6 +70,11 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
     text = given if isinstance(given, str) else given.hex()
     if (whole := parse_hash(text)) is not None:
         return whole
+    if is_web_address(text):
+        raise UsageError(
+            f"{without_credentials(text)[:80]!r} is not the id of a batch, but an address",
+            advice="to follow a link that you trust, pass read_link(text)",
+        ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     if (start := parse_short_id(text)) is None:
         search = shlex.join(["facechain", "list", *text.replace("-", " ").split()])
         is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)

@@ -57,8 +57,9 @@ async def wait_until_final(
                 else "there is no checkpoint yet"
             )
             raise CheckFailedError(
-                f"the images are registered, but not final after {timeout_seconds:g} s: {reach}",
-                advice=f"`facechain checkpoint show` lists the missing votes; to keep waiting, run {_RESUME}",
+                f"the images are registered, but not final after {timeout_seconds:g} s: {reach}"
+                " (`facechain checkpoint show` lists the missing votes)",
+                advice=f"to keep waiting, run {_RESUME}",
             ).with_values(expected=f"a checkpoint within {timeout_seconds:g} s", got=f"one at height {final}")
         await asyncio.sleep(POLL_SECONDS)
 

@@ -16,7 +16,7 @@ from facechain.gan.metrics.extractors import open_network
 from facechain.gan.portrait_training.run import PortraitRun, open_labels
 from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.distributed import open_group
-from support.commands import joined, output
+from support.commands import output
 from support.faces import made_faces, write_folder, write_zip
 from support.onnx_generators import write_generator
 from support.portrait_training import SMALL, detector_for, skin_coloured_faces
@@ -149,7 +149,7 @@ def test_auto_skips_a_card_that_cannot_compute(run_folder, tmp_path, caplog):
 def test_a_full_or_unusable_card_gives_advice(tmp_path, capsys, card, device, advice):
     with pretend_cuda(card):
         assert run(["generate", "--count", "2", "--out", str(tmp_path), "--device", device]) == 5
-    text = joined(capsys.readouterr().err).splitlines()[-1]
+    text = capsys.readouterr().err.partition("error: ")[2]
     assert advice in text
     assert "--device cpu" in text
 
