@@ -20,7 +20,9 @@ FROM_LINK: Final = "The network, and so the author's name, is known only from th
 ONLY_FROM_LINK: Final = (
     f"{FROM_LINK} To confirm them, give a genesis file that you trust with --trust-network."
 )
-NOT_EXACT: Final = "Not exact: other programs may read more from these files. --verbose says what to do."
+NOT_EXACT: Final = (
+    "Not exact: only the images are proven, and other programs may read more. --verbose has details."
+)
 WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
 _NAMES_CHARACTERS_MAX: Final = 50
@@ -70,7 +72,7 @@ def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> 
     """Yield what is proven and what is not, a line for each. `proven` is the sentence on the images, if all are."""
     yield proven or ONLY_A_CLAIM
     yield from _limit_lines(found)
-    files = (*found.not_checked, *(found.not_compared if proven else ()))
+    files = found.not_checked
     labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
     parts = [_few_names(files, "file")] if files else []
     if labels:

@@ -29,8 +29,8 @@ _PUBLISHED_AS: Final = {
 
 
 def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
-    """Return the receipt of a batch as lines of text: in brief, or with `verbose` or a missing statement in full."""
-    if not (verbose or receipt.missing):
+    """Return the receipt of a batch as lines of text: in brief, or in full with `verbose` or if anything is missing."""
+    if not (verbose or receipt.missing or receipt.upload.failed):
         return brief_receipt_lines(receipt)
     return [*_statement_table(receipt), "", *facts(_facts(receipt)), *_how_to_fetch(receipt)]
 

@@ -242,7 +242,7 @@ def test_withdrawn_and_erased_images_may_be_absent(keeper, capsys):
     said(capsys, "audit", BATCH, code=1)
     said(capsys, "erase", "gone.png", "--key", "sam", "--wait", "1")
     assert "2 withdrawn or erased" in said(capsys, "audit", BATCH, "--proof", "p", "-v")
-    assert "2 withdrawn or erased" in said(capsys, "verify", BATCH, "p")
+    assert "2 withdrawn or erased" in said(capsys, "verify", BATCH, "p", "-v")
     said(capsys, "retract", batch.parts[0].hex(), "--reason", "all bad", "--key", "sam", "--wait", "1")
     assert "all bad" in said(capsys, "audit", BATCH, code=7)
 
@@ -304,7 +304,7 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keepe
     text = said(capsys, "audit", BATCH, "--regenerate", "-v", *generator)
     assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
-    assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed")
+    assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed", "-v")
     for name in ("images/00000004.png", "metadata.jsonl"):
         Path("unnamed", name).unlink()
     Path("unnamed/records.bin").write_bytes((BATCH / "records.bin").read_bytes()[:-70])

@@ -66,7 +66,7 @@ def check(network, tmp_path, monkeypatch, capsys, data_dir):
                 code if offline_code is None else offline_code,
             ),
         ):
-            found = run([*command, "--regenerate", *trust, *options])
+            found = run([*command, "--regenerate", "--verbose", *trust, *options])
             texts.append(" ".join(" ".join(capsys.readouterr()).split()))
             assert found == expected, texts[-1]
         return texts

@@ -68,7 +68,7 @@ def verify(fetched, tmp_path, monkeypatch, capsys, data_dir):
     shutil.copytree(fetched[0], FACES)
 
     def command(*options, code=0):
-        found = run(["verify", str(FACES), "--regenerate", "--network", fetched[1], *options])
+        found = run(["verify", str(FACES), "--regenerate", "--verbose", "--network", fetched[1], *options])
         text = capsys.readouterr().out
         assert found == code, text
         return text if options else " ".join(text.split())

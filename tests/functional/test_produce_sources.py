@@ -131,7 +131,7 @@ def test_another_programs_faces_are_registered_as_declared(capsys):
         ):
             assert (ours.format, ours.tobytes()) == ("PNG", theirs.convert("RGB").tobytes())
     image = "batch/images/00000002.png"
-    assert run(["audit", image]) == 0
+    assert run(["audit", image, "--verbose"]) == 0
     shown = report(capsys)
     assert "flux, version 1.1" in shown
     assert "declared by the author; the images cannot be regenerated" in shown

@@ -59,7 +59,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
         answer(f"{command} all --regenerate", 10, "VERIFIED", AUTHOR, TERMS, "holds no photograph")
         answer(f"{command} some --subset", 10, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
     Path("plain/00000000.png").rename("plain/notes.bin")
-    Path("plain/notes.bin").write_text("other data")
+    Path("plain/notes.bin").write_bytes(bytes(range(256)))
     uncovered = ("Not checked: notes.bin", "Not exact", "Incomplete", "withdrawn")
     answer("verify plain all/batch.fcproof --subset --regenerate", 10, "VERIFIED", AUTHOR, TERMS, *uncovered)
     assert run(["audit", "all", "--verbose", *network]) == 0

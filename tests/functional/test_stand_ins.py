@@ -77,7 +77,7 @@ def test_the_audit_names_the_batch_only_if_it_has_all_the_portraits(
 
     story = output(capsys, "audit", str(out / photo.name))["claims"][0]["story"]
     assert story["model"]["details"]["stand_ins"] == made_stand_ins().digest
-    assert run(["audit", str(out / photo.name)]) == 0
+    assert run(["audit", str(out / photo.name), "--verbose"]) == 0
     text = " ".join(capsys.readouterr().out.split())
     if registered == 22:
         assert f"new faces from stand-in portraits in batch {batch} (registered by " in text

@@ -18,6 +18,7 @@ from facechain.gan.model.presets import PRESETS
 from facechain.gan.training.run_lock import lock_run_folder
 from facechain.gan.training.train_generator import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
 from facechain.media.marks.mark_summary import read_marks
+from support.commands import joined
 from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
 from support.warm_start import warm_facechain
@@ -250,7 +251,7 @@ def test_bad_input_ends_in_one_line_and_exit_code_3(
     (tmp_path / "empty").mkdir()
     monkeypatch.chdir(tmp_path)
     assert run([command, *arguments]) == 3
-    said = capsys.readouterr().err
+    said = joined(capsys.readouterr().err)
     lines = [
         line for line in said.splitlines() if not line.startswith(("no --reference", "the generator celeba"))
     ]
