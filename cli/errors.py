@@ -218,7 +218,8 @@ def _explain(error: BaseException) -> tuple[str, str | None]:
     """Return the cause of an error and its next step. The error's notes count as a part of the cause."""
     if isinstance(error, click.ClickException):
         context = error.ctx if isinstance(error, click.UsageError) else None
-        return _one_line(error.format_message()).rstrip("."), context and f"see '{context.command_path} -h'"
+        step = None if context is None else f"see '{context.command_path} -h'"
+        return _one_line(error.format_message()).rstrip("."), step
     if isinstance(error, ModuleNotFoundError):
         return f"the Python package {error.name!r} is not installed", _install_advice(error)
     diagnostics = getattr(error, "diagnostics", None)

@@ -23,7 +23,8 @@ from ..node.client.base.errors import ClientError
 from ..node.client.base.links import is_local_link, read_link
 from ..node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
 from ..node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
-from ..node.client.submitting.delivery import KEPT_NOTE, NO_ROLE
+from ..node.client.submitting.delivery import KEPT_NOTE
+from ..node.client.submitting.key_rotation_lookup import NO_ROLE
 from ..node.keys.keystore import KeyNotFound, Keystore
 from ..node.settings.data_dir import DataDir, default_data_dir
 from ..node.settings.genesis_file import MISSING_GENESIS_ADVICE

@@ -129,7 +129,7 @@ def test_the_node_makes_batches_final_under_its_name_also_after_a_restart_and_a_
         assert publish(capsys, monkeypatch, node, 1) == "Example Lab"
         assert node.status().content["witness"]["state"] == "vouched"
         assert run(["submit", "--batch", "images-1"]) == 0
-        assert "the link works on this machine only" in capsys.readouterr().out
+        assert "The link works on this machine only" in capsys.readouterr().out
         # It locks the vote file while it asks the node, and the node's witness uses that file too.
         output(capsys, "checkpoint", "create", "1", "--key", "admin")
     with node_of(lab) as node:
@@ -206,7 +206,9 @@ def test_a_detect_only_node_refuses_a_witness(lab, capsys):
     )
 
 
-@pytest.mark.parametrize("title, cause", [((), "add --title"), (("--title", "!!!"), "add --out")])
+@pytest.mark.parametrize(
+    "title, cause", [((), "neither --out nor --title"), (("--title", "!!!"), "--out faces`")]
+)
 def test_produce_needs_a_title_with_words_or_a_folder(lab, capsys, title, cause):
     code, line = failure(capsys, "produce", "--no-submit", *title)
     assert (code, cause in line) == (3, True), line
