@@ -228,7 +228,7 @@ class AuditRun:
     ) -> ResultT:
         """Give `work` an auditor that reports to `output`."""
         output.prints_every_image = prints_every_image
-        has_lines = prints_every_image or output.has_lines
+        has_lines = output.has_lines or (prints_every_image and not output.counts_verified_files)
         with bars(quiet=has_lines and output.is_on_terminal) as output.on_progress:
             try:
                 return self._ask(lambda client: work(self._auditor(client, output)))

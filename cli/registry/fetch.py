@@ -117,20 +117,24 @@ def fetch(
         as_json=as_json,
         lines=_lines(fetched, is_offline=proof is not None, verbose=verbose),
     )
-    if proof is not None:
-        say("No node was asked, so nothing is known of withdrawals after the proof file was saved.")
-    elif fetched.awaits_checkpoint:
-        say("No checkpoint covers this batch yet. Fetch it again later, so that its proof works offline.")
+    _say_limits(fetched, is_offline=proof is not None)
     if fetched.missing:
         say("To get the missing images, run this command again later, or with another node.")
     elif fetched.is_complete and not as_json:
         check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
-        say_command(
-            f"Fetching does not prove that the images are synthetic. Next: {shlex.join(['facechain', *check, *trust])}"
-        )
+        command = shlex.join(["facechain", *check, *trust])
+        say_command(f"Fetching does not prove that the images are synthetic. Next: {command}")
     return fetched.exit_code
+
+
+def _say_limits(fetched: FetchedBatch, *, is_offline: bool) -> None:
+    """Say what the folder's proof file cannot show."""
+    if is_offline:
+        say("No node was asked, so nothing is known of withdrawals after the proof file was saved.")
+    elif fetched.awaits_checkpoint:
+        say("No checkpoint covers this batch yet. Fetch it again later, so that its proof works offline.")
 
 
 def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -37,6 +37,8 @@ from .next_commands import NextCommands
 if TYPE_CHECKING:
     from ...node.client.auditing.data_set.auditor import Auditor
     from ...node.settings.data_dir import DataDir
+
+_HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
 
 
 @click.command(
@@ -130,21 +132,14 @@ def verify(
     optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
-    from ...consensus.audit.batch_evidence import is_batch_proof
-    from ...media.dataset.forms import head_of, holds_many
-    from ...node.client.auditing.image.detection_result_file import is_result_file
-
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
-    is_data_set = holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
-    for saved, checked in ((proof, image), (image, proof)):
-        if saved is not None and not (is_data_set or choice or more) and is_result_file(saved):
-            return _verify_result(saved, checked, signer, trust, as_json=as_json)
+    is_data_set = _is_data_set(image, proof)
+    if not (is_data_set or choice or more) and (files := _result_and_image(image, proof)):
+        return _verify_result(*files, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     named = None if trusted is None else trusted.hex()
     if height is not None and (is_data_set or proof is not None):
-        raise UsageError(
-            "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
-        )
+        raise UsageError(_HEIGHT_OF_ROLES, advice="leave it out")
     if is_data_set:
         from ...node.client.auditing.data_set.auditor import offline_auditor
 
@@ -158,13 +153,28 @@ def verify(
             data_dir=data_dir.root,
         )
         commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
-        return _verify_data_set(
-            image, auditor, AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
-        )
+        output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
+        return _verify_data_set(image, auditor, output)
     _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more))
     if proof is None:
         return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
+
+
+def _is_data_set(image: Path, proof: Path | None) -> bool:
+    from ...consensus.audit.batch_evidence import is_batch_proof
+    from ...media.dataset.forms import head_of, holds_many
+
+    return holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
+
+
+def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | None] | None:
+    """Return the signed detection result among the arguments and the other argument, or None if there is none."""
+    from ...node.client.auditing.image.detection_result_file import is_result_file
+
+    if second is not None and is_result_file(second):
+        return second, first
+    return (first, second) if is_result_file(first) else None
 
 
 def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool) -> None:
