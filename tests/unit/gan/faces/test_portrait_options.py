@@ -70,7 +70,15 @@ def test_a_variety_keeps_the_labels_and_each_label_is_nearest_to_its_number(vari
         assert [list(values)[place] for place in nearest] == [row.attributes[name] for row in requests]
 
 
-@pytest.mark.parametrize("variety", ["low", "normal", "High"])
+def test_studio_keeps_the_labels_and_the_order_of_their_numbers():
+    codes, requests = portrait_codes(SEED, range(300), PortraitOptions(variety="studio"))
+    assert requests == portrait_codes(SEED, range(300), PortraitOptions())[1]
+    for name, values in ATTRIBUTES.items():
+        ranks = np.unique(codes[:, COLUMNS[name]], return_inverse=True)[1]
+        assert [list(values)[rank] for rank in ranks] == [row.attributes[name] for row in requests]
+
+
+@pytest.mark.parametrize("variety", ["studio", "low", "normal", "High"])
 def test_spelling_and_order_do_not_matter_and_a_stage_gives_the_options_back(variety):
     options = PortraitOptions.parse(
         ["Sex = Female", "age=30-49", "age=20-29, 30-49"], per_person=4, variety=variety
@@ -95,3 +103,9 @@ def test_a_wrong_name_or_value_gets_the_right_ones(wrong, right):
     with pytest.raises(ConfigError) as caught:
         PortraitOptions.parse([wrong])
     assert right in caught.value.diagnostics()
+
+
+def test_adult_is_recorded_as_the_groups_from_20_on():
+    options = PortraitOptions.parse(["Age=Adult,3-9"])
+    assert options == PortraitOptions.parse(["age=3-9,20-29,30-49,50-69,70+"])
+    assert options.details()["with"] == "age=3-9,20-29,30-49,50-69,70+"
