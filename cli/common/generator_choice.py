@@ -13,7 +13,7 @@ from click.core import ParameterSource
 from ..errors import UsageError
 from .generator_options import device_option, micro_batch_option, warn_if_unfinished
 from .options import LongNameOption, add_options, bundle_options, path_option
-from .output import say
+from .output import say, say_detail
 
 if TYPE_CHECKING:
     from ...gan.faces.generation import AnyGenerator
@@ -102,7 +102,9 @@ class GeneratorChoice:
         if is_given("micro_batch") or lowered >= self.micro_batch:
             return self.micro_batch
         if not quiet:
-            say(f"using --micro-batch {lowered}, because images of {width}x{height} pixels need much memory")
+            say_detail(
+                f"using --micro-batch {lowered}, because images of {width}x{height} pixels need much memory"
+            )
         return lowered
 
 

@@ -37,7 +37,7 @@ device_option = click.option(
 seed_option = click.option(
     "--seed",
     default=None,
-    help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random and printed]",
+    help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random]",
 )
 checkpoint_option = path_option(
     "--checkpoint",

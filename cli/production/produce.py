@@ -182,7 +182,6 @@ class _ProducerOptions:
             "--out",
             "--key",
             "--wait",
-            "--submit",
             "--seed",
         ],
         "Keep running": ["--every", "--batches", "--keep"],
@@ -229,6 +228,7 @@ class _ProducerOptions:
         "Privacy": ["--private", "--encrypt", "--publish-labels"],
         "Ray": ["--engine", "--workers", "--ray-address"],
         "Node and storage": [
+            "--submit",
             "--api",
             "--timeout",
             "--passphrase-file",
@@ -238,7 +238,7 @@ class _ProducerOptions:
         ],
     },
     epilog=examples(
-        "facechain produce --generator portraits --title 'Test people' --count 100 --wait 1",
+        "facechain produce --variety studio --with age=adult --count 100 --title 'Test people' --wait 1",
         "facechain produce --generator portraits --every 10m --no-objects --out batches/",
         "facechain produce --images faces/ --model my-model --mark --out batch/",
     ),
