@@ -33,7 +33,9 @@ def obtain_genesis(config: NodeConfig) -> Genesis:
         source, genesis = without_credentials(url), asyncio.run(_download(url))
     else:
         raise UsageError(
-            f"the genesis file {config.genesis_file} does not exist", advice=MISSING_GENESIS_ADVICE
+            f"the genesis file {config.genesis_file} does not exist, and none is named for download "
+            "(--genesis URL --network-id ID)",
+            advice=MISSING_GENESIS_ADVICE,
         )
     if config.network_id and genesis.network_id.hex() != config.network_id:
         raise CheckFailedError(

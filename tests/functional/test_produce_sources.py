@@ -92,7 +92,12 @@ def test_the_built_in_portraits_need_only_the_image_and_the_chain(capsys):
 def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(keeper, capsys):
     write_generator(Path("style.onnx"), side=256)
     terms = "research only, see <b>[x](y)</b>"
-    assert run(produce("--generator", "style.onnx", "--count", "3", "--terms", terms, "--watermark")) == 0
+    assert (
+        run(
+            produce("--generator", "style.onnx", "--count", "3", "--terms", terms, "--watermark", "--verbose")
+        )
+        == 0
+    )
     assert "using --micro-batch 16" in capsys.readouterr().err
     _, header, text = Path("batch/README.md").read_text().split("---\n")
     patterns = yaml.safe_load(header)["configs"][0]["data_files"][0]["path"]
