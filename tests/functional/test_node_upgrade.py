@@ -17,6 +17,7 @@ from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.node.service import clock_ms
 from facechain.node.settings import network_presets
 from support.chain import ADMIN, PRODUCER, ChainBuilder, make_genesis
+from support.commands import joined
 from support.live import LiveNode, live_node
 from support.node_processes import STOP_SECONDS, WarmNodeProcess, error_line, run_command
 from support.statements import revoke
@@ -58,8 +59,10 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
             assert node.process.wait(STOP_SECONDS) == ExitCode.OUTDATED
             log = (node.data_dir / "output.log").read_text()
             assert f"protocol version 4 is scheduled for block {height} but is not supported" in log
-            assert log.splitlines()[-1].startswith(
-                f"error: upgrade-needed: block {height} needs protocol version"
+            assert (
+                joined(log)
+                .splitlines()[-1]
+                .startswith(f"error: upgrade-needed: block {height} needs protocol version")
             )
             assert not node.run_file.exists()
     for node in (first, second):
