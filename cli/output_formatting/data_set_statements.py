@@ -7,19 +7,25 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
 from ...node.client.auditing.image.regenerator import NOT_SAMPLED
+from .audit import ONLY_A_CLAIM
 from .bulk_audit_lines import printable_name
+from .short_texts import images_text
 
 if TYPE_CHECKING:
     from ...media.dataset.card_check import CardCheck
     from ...node.client.auditing.data_set.label_comparison import LabelCheck
     from ...node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
+FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
 ONLY_FROM_LINK: Final = (
-    "The network, and so the author's name, is known only from the link. To confirm them, give a genesis file "
-    "that you trust with --trust-network."
+    f"{FROM_LINK} To confirm them, give a genesis file that you trust with --trust-network."
 )
+NOT_EXACT: Final = (
+    "Not exact: only the images are proven, and other programs may read more. --verbose has details."
+)
+WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images were withdrawn."
 
-
+_NAMES_CHARACTERS_MAX: Final = 50
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
 EXACT: Final = f"Proven: the data set holds no photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
@@ -44,6 +50,10 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
         yield " ".join(filter(None, (proven, unchecked)))
     if proven and found.not_compared:
         yield f"Not compared: {names_text(found.not_compared)}."
+    yield from _limit_lines(found)
+
+
+def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
     for why in found.not_tried:
         if why == NOT_SAMPLED.text:
             yield f"Not proven: only a random sample of {images_text(found.tried)} was generated again. --regenerate checks all."
@@ -56,6 +66,39 @@ def proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterat
         yield "A match with this generator does not rule out a photograph, because a generator can store one."
     if found.card is not None and found.card.changed_terms is not None:
         yield f"Caution: {found.card.changed_terms}."
+
+
+def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> Iterator[str]:
+    """Yield what is proven and what is not, a line for each. `proven` is the sentence on the images, if all are."""
+    yield proven or ONLY_A_CLAIM
+    yield from _limit_lines(found)
+    files = found.not_checked
+    labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
+    parts = [_few_names(files, "file")] if files else []
+    if labels:
+        named = len(labels) == 1 and not files
+        parts.append(f"the label {names_text(labels)}" if named else _counted(len(labels), "label"))
+    if parts:
+        yield f"Not checked: {', and '.join(parts)}."
+
+
+def _few_names(names: Sequence[str], noun: str) -> str:
+    """Join as many names as fit into a line, and count the others."""
+    count = 1
+    while count < min(len(names), SHOWN_MAX) and len(", ".join(names[: count + 1])) <= _NAMES_CHARACTERS_MAX:
+        count += 1
+    rest = f" and {_counted(len(names) - count, f'more {noun}')}" if names[count:] else ""
+    return names_text(names[:count]) + rest
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def found_images_proven_briefly(count: int) -> str:
+    """Say in one line what is proven about a data set that is not exact."""
+    which = "the image that was found" if count == 1 else f"the {count:,} images that were found"
+    return f"Proven: for {which}, this machine generated the same pixels."
 
 
 def label_lines(labels: LabelCheck | None) -> Iterator[str]:
@@ -134,8 +177,3 @@ def files_json(found: BatchAudit | LooseAudit) -> dict[str, Any]:
 def names_text(names: Sequence[str]) -> str:
     """Join the names of files for a line of text."""
     return printable_name(join_names(names))
-
-
-def images_text(count: int) -> str:
-    """Return a number of images in words, such as "1 image"."""
-    return f"{count:,} image{'' if count == 1 else 's'}"

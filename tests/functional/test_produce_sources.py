@@ -55,7 +55,7 @@ def test_portraits_follow_their_options_and_are_reproduced_from_the_chain(capsys
     generator = ("--generator", str(write_portraits(Path("p.onnx"))))
     options = (*generator, "--count", "10", "--per-person", "4", "--with", "sex=female", "--seed", "s")
     options += ("--with", "age=30-49,20-29", "--micro-batch", "3")
-    assert run(produce(*options)) == 0
+    assert run(produce(*options, "--verbose")) == 0
     assert "using --clusters 1" in capsys.readouterr().err
     rows = table()
     assert [row["person"] for row in rows] == [0] * 4 + [1] * 4 + [2] * 2
@@ -106,7 +106,12 @@ def test_studio_is_proven_and_its_submitted_copies_accuse_nobody(capsys):
 def test_a_batch_of_an_onnx_file_is_a_data_set_whose_terms_reach_audit_and_explorer(keeper, capsys):
     write_generator(Path("style.onnx"), side=256)
     terms = "research only, see <b>[x](y)</b>"
-    assert run(produce("--generator", "style.onnx", "--count", "3", "--terms", terms, "--watermark")) == 0
+    assert (
+        run(
+            produce("--generator", "style.onnx", "--count", "3", "--terms", terms, "--watermark", "--verbose")
+        )
+        == 0
+    )
     assert "using --micro-batch 16" in capsys.readouterr().err
     _, header, text = Path("batch/README.md").read_text().split("---\n")
     patterns = yaml.safe_load(header)["configs"][0]["data_files"][0]["path"]
@@ -145,7 +150,7 @@ def test_another_programs_faces_are_registered_as_declared(capsys):
         ):
             assert (ours.format, ours.tobytes()) == ("PNG", theirs.convert("RGB").tobytes())
     image = "batch/images/00000002.png"
-    assert run(["audit", image]) == 0
+    assert run(["audit", image, "--verbose"]) == 0
     shown = report(capsys)
     assert "flux, version 1.1" in shown
     assert "declared by the author; the images cannot be regenerated" in shown

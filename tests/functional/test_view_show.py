@@ -73,7 +73,8 @@ def private(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) 
 
 
 def grant(capsys: Capture, private: Private, *more: str) -> str:
-    receipt = output(capsys, "view", "grant", private.id, "vera", "--key", "sam", "--wait", "1", *more)
+    link = output(capsys, "outbox", "receipt", private.id)["link"]
+    receipt = output(capsys, "view", "grant", link, "vera", "--key", "sam", "--wait", "1", *more)
     return str(receipt["id"])
 
 
@@ -90,7 +91,8 @@ def test_a_viewer_sees_what_the_node_cannot_read(private: Private, capsys: Captu
     assert (answer["images"], answer["missing"], answer["damaged"]) == (3, [], [])
     assert contents(private.out) == contents(private.images)
     assert private.out.stat().st_mode & 0o077 == 0
-    assert output(capsys, *private.shown())["images"] == 3, "the same again is no conflict"
+    link = output(capsys, "outbox", "receipt", private.id)["link"]
+    assert output(capsys, *private.shown(link))["images"] == 3, "the same again is no conflict"
 
 
 def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys: Capture) -> None:
