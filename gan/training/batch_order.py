@@ -40,7 +40,7 @@ class ClusterBatches:
         place = (draw.integers(images) + batch * draw.permutation(images // batch)[position]) % images
         ends = np.cumsum([len(cluster) for cluster in members])
         number = int(np.searchsorted(ends, place, side="right"))
-        return np.take(members[number], place - ends[number] + np.arange(batch), mode="wrap")
+        return np.asarray(np.take(members[number], place - ends[number] + np.arange(batch), mode="wrap"))
 
 
 @lru_cache(maxsize=1)

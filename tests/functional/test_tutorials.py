@@ -96,19 +96,10 @@ def test_anonymize(tmp_path: Path) -> None:
 
 
 def test_readme(tmp_path: Path) -> None:
-    """The reader brings the images that the page asks for. Without the detector, `anonymize` gets `--aligned`."""
-    has_detector = provide_detector(tmp_path / "hub")
-    (tmp_path / "photos").mkdir()
-    (tmp_path / "photos/party.jpg").write_bytes(file_of(scene(256, 256), "JPEG"))
-    (tmp_path / "outputs").mkdir()
-    (tmp_path / "outputs/image.png").write_bytes(file_of(scene(512, 512), "PNG"))
     with terminal(tmp_path) as reader:
         for step in steps_of("README", ROOT):
-            if not has_detector:
-                step.commands = step.commands.replace("facechain anonymize", "facechain anonymize --aligned")
             reader.follow(step)
-    assert (tmp_path / "public/contact-sheet.html").exists()
-    assert (tmp_path / "marked/image.png").exists()
+    assert len(list(tmp_path.glob("test-people/images/*.png"))) == 24
     assert not (tmp_path / "data/facechain-testnet").exists()
 
 
