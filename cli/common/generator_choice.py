@@ -141,7 +141,7 @@ def generator_choice_options(command: Callable[..., object]) -> Callable[..., ob
     """Add the options that choose a generator. The command receives them as `choice: GeneratorChoice`."""
     return add_options(
         bundle_options("choice", GeneratorChoice)(command),
-        *generator_name_options("celeba-32; portraits without PyTorch, or with its options"),
+        *generator_name_options("celeba-32; portraits without PyTorch, or if you change one of its options"),
         click.option(
             "--per-person",
             type=click.IntRange(1),

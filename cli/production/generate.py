@@ -22,7 +22,6 @@ from ..help_pages import USUAL, SectionedCommand
     epilog=examples(
         "facechain generate --variety studio --with age=adult --count 64 --size 64 --seed 7 --out avatars/",
         "facechain generate --variety studio --count 100 --border --seed ci --out test-faces/",
-        "facechain generate --generator portraits --count 40 --per-person 4 --with sex=female --out faces/",
         "facechain generate --generator stylegan2.onnx --count 1000 --seed 7 --out faces/",
     ),
 )

@@ -557,6 +557,8 @@ def _warn(producer: "BatchProducer") -> list[str]:
         census = producer.release_filter.census
         for line in census.lines():
             (say if census.left_out or census.remarks else say_detail)(f"{reference.path.name}: {line}")
+        if form := producer.release_filter.facts().get("recognizer_input"):
+            say(f"the recogniser works best with this input: {form}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
     for warning in warnings:
         say(f"warning: {warning}")
