@@ -11,7 +11,7 @@ from PIL import Image
 
 from facechain.media.anonymization.detection import yunet
 from support.manual import OWN_HOST, ROOT, Step, Terminal, find, shell_steps_of, steps_of, terminal
-from support.photographs import YUNET, file_of, scene
+from support.photographs import YUNET
 
 PHOTOS = os.environ.get("FACECHAIN_TEST_PHOTOS", "")
 

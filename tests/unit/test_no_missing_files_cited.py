@@ -13,10 +13,10 @@ from facechain.cli.main import COMMANDS, facechain, load
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("cli", "consensus", "gan", "media", "node")
 CITATION = re.compile(
-    r"(?<![\w/.-])(docs|tests|docker)/|(?<!README)\.md\b|\b[Tt]he manual\b(?! peer)|CHANGELOG|CONTRIBUTING|Makefile"
+    r"(?<![\w/.-])(docs|tests|docker)/|(?<!README)(?<!LICENSE-IMAGES)\.md\b|\b[Tt]he manual\b(?! peer)|CHANGELOG|CONTRIBUTING|Makefile"
     r"|constraints\.txt|pyproject\.toml|`make \w+`"
 )
-"""`README.md` is allowed, because facechain writes one into each batch folder."""
+"""`README.md` and `LICENSE-IMAGES.md` are allowed, because facechain writes them beside its images."""
 
 
 def citations(source: str) -> list[str]:
