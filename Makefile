@@ -80,7 +80,7 @@ test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
 	fi; \
 	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
-test-fast: $(VENV)/.dev ## the unit tests that are not marked slow, without torch, browsers or processes (under 2 minutes)
+test-fast: $(VENV)/.test ## most unit tests; installs no torch and starts no browser or node (under 2 minutes)
 	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
 	  tests/unit --ignore=tests/unit/gan $(ARGS)
 
@@ -220,9 +220,13 @@ $(VENV)/.generate: pyproject.toml constraints.txt | $(VENV)/bin/python
 	$(call install,generate)
 	@touch $@
 
+$(VENV)/.test: pyproject.toml constraints.txt | $(VENV)/bin/python
+	$(call install,generate$(comma)test)
+	@touch $(VENV)/.generate $@
+
 $(VENV)/.dev: pyproject.toml constraints.txt | $(VENV)/bin/python
 	$(call install,producer$(comma)dev)
-	@touch $(VENV)/.generate $@
+	@touch $(VENV)/.generate $(VENV)/.test $@
 
 # Alone, so that what cannot be installed any more can be renewed.
 $(BIN)/uv: | $(VENV)/bin/python

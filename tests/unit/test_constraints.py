@@ -18,13 +18,19 @@ def constraints() -> list[Requirement]:
 def test_everything_that_make_installs_has_one_version_that_the_declared_range_admits() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     declared = [*project["project"]["dependencies"], *project["build-system"]["requires"]]
-    for extra in ("producer", "dev"):
+    for extra in ("generate", "test", "producer", "dev"):
         declared += project["project"]["optional-dependencies"][extra]
     pinned = {canonicalize_name(entry.name): entry.specifier for entry in constraints()}
     for requirement in map(Requirement, declared):
         (pin,) = pinned[canonicalize_name(requirement.name)]
         assert pin.operator == "=="
         assert requirement.specifier.contains(pin.version), requirement
+
+
+def test_the_full_environment_includes_the_light_ones() -> None:
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    assert set(extras["generate"]) <= set(extras["producer"])
+    assert set(extras["test"]) <= set(extras["dev"])
 
 
 def test_constraints_name_no_package_host() -> None:

@@ -50,7 +50,7 @@ def test_a_hint_for_others_or_for_an_unknown_extra_only_names_the_extra() -> Non
 def test_the_page_on_installing_lists_every_extra() -> None:
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]["optional-dependencies"]
     rows = re.findall(r"^\| (`.*?) \|", (ROOT / "docs" / "install.md").read_text("utf-8"), re.MULTILINE)
-    assert set(re.findall(r"`(\w+)`", " ".join(rows))) == set(extras) - {"dev"}
+    assert set(re.findall(r"`(\w+)`", " ".join(rows))) == set(extras) - {"dev", "test"}
 
 
 @pytest.mark.parametrize(
