@@ -183,7 +183,7 @@ PLANTED: Final = (
         "checkpoints-bind-nobody",
         any_candidate,
         "left the checkpoint",
-        seed=7,
+        seed=8,
         storm_seconds=900,
         fault_seconds=100,
         submit_seconds=60,

@@ -12,6 +12,8 @@ from facechain.gan.faces.load_generator import open_any_generator
 from support.faces import made_faces, write_folder
 
 OPTIONS = {"holdout_share": 0.5, "false_match_rate": 1e-4}
+SIDE = 24
+"""The size at which portraits are compared. The time to fit a filter grows with its sixth power."""
 
 
 def test_a_portrait_that_copies_a_wider_crop_is_rejected(tmp_path):
@@ -20,9 +22,9 @@ def test_a_portrait_that_copies_a_wider_crop_is_rejected(tmp_path):
         Image.fromarray(pixels).resize((64, 64), Image.Resampling.BICUBIC).save(tmp_path / f"{index}.png")
     wide = open_dataset(tmp_path, resolution=64)
     copies = np.stack([Image.fromarray(face[20:, 10:54]).resize((128, 128)) for face in wide.images])
-    release_filter = open_reference_filter(tmp_path, resolution=128, is_for_portraits=True, **OPTIONS)
+    release_filter = open_reference_filter(tmp_path, resolution=SIDE, is_for_portraits=True, **OPTIONS)
     assert release_filter.check(copies).accepted.mean() < 0.2
-    assert open_reference_filter(tmp_path, resolution=128, **OPTIONS).check(copies).accepted.mean() > 0.9
+    assert open_reference_filter(tmp_path, resolution=SIDE, **OPTIONS).check(copies).accepted.mean() > 0.9
     assert framed_like_portraits(tmp_path, wide).digest == wide.digest
 
 

@@ -26,12 +26,13 @@ from support.faces import write_folder
 from support.portrait_training import SMALL, SMALL_OPTIONS, detector_for, skin_coloured_faces
 
 CPU = open_device("cpu", bf16=SMALL.bf16)
-HELD_OUT = 0.4
+PEOPLE, HELD_OUT = 20, 0.6
+"""Ten people are trained on and ten are held out, which is the least that a privacy report accepts."""
 
 
 @pytest.fixture(scope="module")
 def data(tmp_path_factory):
-    return write_folder(skin_coloured_faces(30), tmp_path_factory.mktemp("portraits") / "faces")
+    return write_folder(skin_coloured_faces(PEOPLE), tmp_path_factory.mktemp("portraits") / "faces")
 
 
 @pytest.fixture(scope="module")
@@ -117,7 +118,9 @@ def test_the_command_trains_on_from_an_exported_file(data, labels, trained, tmp_
     labels.save(out)
     settings = [word for text in (*SMALL_OPTIONS, "total_images=4") for word in ("--set", text)]
     arguments = ["--data", str(data), "--out", str(out), "--preset", "portraits", *settings]
-    output(capsys, "train", *arguments, "--from", str(start), "--device", "cpu")
+    output(
+        capsys, "train", *arguments, "--from", str(start), "--holdout-share", str(HELD_OUT), "--device", "cpu"
+    )
     before, after = (open_start(str(path)).generator for path in (start, out))
     assert after.config.start_sha256 == before.digest.hex()
     assert 0 < (after.module.start.weight - before.module.start.weight).abs().max() < 1e-3
