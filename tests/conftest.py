@@ -19,6 +19,8 @@ from support.warm_start import use_real_program, warm_facechain
 # holds make tiny matrices take minutes. Numba, which UMAP uses, would raise OpenMP's number of threads for torch as well.
 os.environ.update(OMP_NUM_THREADS="1", NUMBA_NUM_THREADS="1", OPENCV_FOR_THREADS_NUM="1")
 os.environ["OMP_WAIT_POLICY"] = "passive"  # for tests that ask for more threads
+# Ray gives its workers a low priority. Beside the other tests, they would take minutes to start.
+os.environ["RAY_worker_niceness"] = "0"  # noqa: SIM112 - Ray's spelling
 
 MEMORY_FOLDER = Path("/dev/shm")
 MEMORY_BYTES_MIN = 6 * 2**30
