@@ -1,7 +1,8 @@
-"""Reject generated images that the user's own face recogniser takes for a real person, and copies of a photograph.
+"""Reject generated images that the user's face recogniser matches with a real person, and copies of a photograph.
 
-A recogniser misses a copy that is noisy or has no detectable face. So the pixels are compared too, at a threshold
-so high that only copies reach it. `facechain privacy-report` checks a finished set by the same rule.
+The recogniser compares the largest face of each image, in the region that both sets of images show. It misses a copy
+that is noisy or has no detectable face. So the pixels are compared too, at a threshold so high that only copies reach
+it. `facechain privacy-report` checks a finished set by the same rule.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from PIL import Image
 from ..data.datasets import FaceSet, Pixels, people_of
 from ..data.decode_image import fit
 from ..recognition.face_reader import FaceReader
+from ..recognition.input_forms import INPUT_FORMS
 from ..recognition.real_people import Progress, RealPeople, Share, embed_files
 from ..recognition.recognizer_trial import try_recognizer
 from ..recognition.similarity import (
@@ -150,6 +152,8 @@ class RecognizerFilter:
         trial = try_recognizer(reader, path, faces)
         self.reader = replace(reader, window=reader.window & trial.window)
         both = reference_digest(*split) + reader.recognizer.digest
+        if reader.recognizer.form not in INPUT_FORMS[:2]:  # stopped runs have digests without these two
+            both += str(reader.recognizer.form)
         self.reference_digest = hashlib.sha256(both.encode()).hexdigest()
         """A hash by which two processes can tell that they have the same faces and recogniser. It is never published."""
         vectors, has_face = embed_files(self.reader, path, faces, on_progress)

@@ -72,6 +72,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         api_token_file = "token"
         api_read_token = true
         api_detect_only = true
+        api_faces = false
         api_origins = ["https://museum.example", "*"]
         api_admin_token_file = "admin"
         api_admin = ["192.0.2.0/24"]
@@ -91,6 +92,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
         public_url = "https://faces.example/"
+        operator_url = "https://lab.example/facechain"
+        downloads_at_once = 1
+        download_portraits_max = 50
         detector_certificate = "/chain.pem"
         detector_certificate_key = "/key.pem"
         allow = ["10.0.0.0/8"]
@@ -124,6 +128,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,
         api_detect_only=True,
+        api_faces=False,
         api_origins=("https://museum.example", "*"),
         api_admin_token_file=tmp_path / "etc" / "admin",
         api_admin=(PeerPattern(network=IPv4Network("192.0.2.0/24")),),
@@ -143,6 +148,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp="https://tsa.example/stamp",
         detector_url="https://node.example",
         public_url="https://faces.example",
+        operator_url="https://lab.example/facechain",
+        downloads_at_once=1,
+        download_portraits_max=50,
         detector_certificate=Path("/chain.pem"),
         detector_certificate_key=Path("/key.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
