@@ -80,7 +80,7 @@ test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
 	fi; \
 	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
-test-fast: $(VENV)/.test ## most unit tests; installs no torch and starts no browser or node (under 2 minutes)
+test-fast: $(VENV)/.test ## most unit tests; installs no torch and starts no browser or node (2 to 3 minutes on two cores)
 	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
 	  tests/unit --ignore=tests/unit/gan $(ARGS)
 

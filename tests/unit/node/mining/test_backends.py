@@ -1,5 +1,7 @@
 """What a backend comes down to, with its compiler and without."""
 
+from importlib.util import find_spec
+
 import pytest
 
 from facechain.node.mining import backends
@@ -10,10 +12,7 @@ from facechain.node.mining.worker import Worker, speed_up
 
 
 def test_auto_takes_machine_code_where_its_compiler_is_installed(monkeypatch) -> None:
-    assert [resolve_backend(item) for item in MiningBackend] == [
-        MiningBackend.COMPILED,
-        *list(MiningBackend)[1:],
-    ]
+    assert resolve_backend(MiningBackend.AUTO) is MiningBackend.COMPILED
     monkeypatch.setattr(backends, "find_spec", lambda _: None)
     assert resolve_backend(MiningBackend.AUTO) is MiningBackend.HASHLIB
     assert open_search(MiningBackend.AUTO) is search
@@ -21,6 +20,13 @@ def test_auto_takes_machine_code_where_its_compiler_is_installed(monkeypatch) ->
         with pytest.raises(ModuleNotFoundError) as caught:
             resolve_backend(backend)
         assert caught.value.name == package
+
+
+@pytest.mark.parametrize("backend", list(MiningBackend)[1:])
+def test_a_named_backend_is_kept(backend: MiningBackend) -> None:
+    if backend is MiningBackend.CUDA and find_spec("triton") is None:
+        pytest.skip("Triton, which comes with torch, is not installed")
+    assert resolve_backend(backend) is backend
 
 
 def test_the_released_name_of_compiled_code_is_read() -> None:
