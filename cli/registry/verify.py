@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -37,6 +37,8 @@ from .next_commands import NextCommands
 if TYPE_CHECKING:
     from ...node.client.auditing.data_set.auditor import Auditor
     from ...node.settings.data_dir import DataDir
+
+_HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
 
 
 @click.command(
@@ -130,23 +132,14 @@ def verify(
     optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
     you trust, 2 invalid or about another file, 8 valid, but you have not named the signer as trusted.
     """
-    from ...consensus.audit.batch_evidence import is_batch_proof
-    from ...media.dataset.forms import head_of, holds_many
-    from ...node.client.auditing.image.detection_result_file import is_result_file
-    from ...node.client.auditing.trust.role_proof import verify_role_proof
-    from ..output_formatting.role_proof import RoleProofReport
-
     choice = exact_choice(regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate), exact=exact)
-    is_data_set = holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
-    for saved, checked in ((proof, image), (image, proof)):
-        if saved is not None and not (is_data_set or choice or more) and is_result_file(saved):
-            return _verify_result(saved, checked, signer, trust, as_json=as_json)
+    is_data_set = _is_data_set(image, proof)
+    if not (is_data_set or choice or more) and (files := _result_and_image(image, proof)):
+        return _verify_result(*files, signer, trust, as_json=as_json)
     trusted = trusted_network(network, data_dir)
     named = None if trusted is None else trusted.hex()
     if height is not None and (is_data_set or proof is not None):
-        raise UsageError(
-            "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
-        )
+        raise UsageError(_HEIGHT_OF_ROLES, advice="leave it out")
     if is_data_set:
         from ...node.client.auditing.data_set.auditor import offline_auditor
 
@@ -160,26 +153,58 @@ def verify(
             data_dir=data_dir.root,
         )
         commands = NextCommands(api=None, trust_network=network, data_dir=data_dir)
-        return _verify_data_set(
-            image, auditor, AuditOutput(None, None, commands, as_json=as_json, exact=exact)
-        )
-    if choice or more:
-        what = (
-            f"{'--exact' if exact else '--regenerate'} needs a data set and"
-            if choice
-            else "several proofs need a data set with"
-        )
-        raise UsageError(
-            f"{what} the proof of its batch", advice="save it with `facechain audit FOLDER --proof FILE`"
-        )
+        output = AuditOutput(None, None, commands, as_json=as_json, exact=exact, verbose=verbose)
+        return _verify_data_set(image, auditor, output)
+    _check_single_proof(regenerate=bool(choice), exact=exact, has_more=bool(more))
     if proof is None:
-        store = trust_store(trusted, data_dir)
-        answer = RoleProofReport.of(
-            verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=store)
-        )
-        emit_report(answer.json(), as_json=as_json, lines=answer.lines())
-        return answer.exit_code
+        return _verify_role(image, height, trusted, headers, data_dir, as_json=as_json)
     return _verify_image(image, proof, named, headers, data_dir, verbose=verbose, as_json=as_json)
+
+
+def _is_data_set(image: Path, proof: Path | None) -> bool:
+    from ...consensus.audit.batch_evidence import is_batch_proof
+    from ...media.dataset.forms import head_of, holds_many
+
+    return holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
+
+
+def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | None] | None:
+    """Return the signed detection result among the arguments and the other argument, or None if there is none."""
+    from ...node.client.auditing.image.detection_result_file import is_result_file
+
+    if second is not None and is_result_file(second):
+        return second, first
+    return (first, second) if is_result_file(first) else None
+
+
+def _check_single_proof(*, regenerate: bool, exact: bool, has_more: bool) -> None:
+    """Refuse the options that only a data set can use."""
+    advice = "save it with `facechain audit FOLDER --proof FILE`"
+    if regenerate:
+        option = "--exact" if exact else "--regenerate"
+        raise UsageError(f"{option} needs a data set and the proof of its batch", advice=advice)
+    if has_more:
+        raise UsageError("several proofs need a data set with the proof of its batch", advice=advice)
+
+
+def _verify_role(
+    proof: Path,
+    height: int | None,
+    trusted: bytes | None,
+    headers: Path | None,
+    data_dir: DataDir,
+    *,
+    as_json: bool,
+) -> int:
+    from ...node.client.auditing.trust.role_proof import verify_role_proof
+    from ..output_formatting.role_proof import RoleProofReport
+
+    store = trust_store(trusted, data_dir)
+    answer = RoleProofReport.of(
+        verify_role_proof(proof, height=height, trusted=trusted, headers=headers, keeper=store)
+    )
+    emit_report(answer.json(), as_json=as_json, lines=answer.lines())
+    return answer.exit_code
 
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
@@ -211,7 +236,7 @@ def _verify_image(
     if isinstance(result, Audit):
         (claim,) = result.claims
         content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
-        lines = audit_lines(result, trust_option="--network", is_brief=not verbose)
+        lines = audit_lines(result, trust_option="--network", is_brief=not verbose, is_offline=True)
         verdict = claim.verdict
     else:
         content = {**absence_json(result), "network_trusted": named is not None}
