@@ -41,7 +41,7 @@ class ImageTerms:
         return "\n\n".join(parts) + "\n"
 
 
-def is_own_text(text: str) -> bool:
-    """Return whether a text is what `ImageTerms.text` gives for some terms, so that a user has not edited it."""
-    stated = (line.strip() for line in text.splitlines() if line.startswith(" "))
-    return text == ImageTerms.with_credits(next(stated, "")).text()
+def is_own_text(text: str, stages: Sequence[StageRecord]) -> bool:
+    """Return whether a text is what `ImageTerms.text` gives for these records or for a built-in generator."""
+    known = (PORTRAITS_TERMS, CELEBA_TERMS, recorded_terms(stages))
+    return any(text == ImageTerms.with_credits(terms).text() for terms in known if terms)

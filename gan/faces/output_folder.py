@@ -30,6 +30,7 @@ from ..data.datasets import Pixels
 from ..errors import ConfigError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import FORMAT as STAGES_FORMAT
+from ..provenance_records import StageRecord
 from .image_terms import ImageTerms, is_own_text
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
@@ -147,8 +148,9 @@ def _is_manifest(path: Path, stages: Mapping[str, Any]) -> bool:
     return data == canonical_json({"format": MANIFEST_FORMAT, "objects": content["objects"]})
 
 
-def _is_terms_file(path: Path, _stages: Mapping[str, Any]) -> bool:
-    return is_own_text(path.read_bytes().decode())
+def _is_terms_file(path: Path, stages: Mapping[str, Any]) -> bool:
+    records = [StageRecord.from_json(item) for item in stages.get("stages", ())]
+    return is_own_text(path.read_bytes().decode(), records)
 
 
 def _is_table(path: Path, stages: Mapping[str, Any]) -> bool:

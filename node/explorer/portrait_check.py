@@ -27,6 +27,8 @@ from .thumbnails import THUMBNAILS
 
 WAIT_SECONDS: Final = 2.0
 """How long a page waits for the portrait, and then for the check of its file."""
+FORM_WAIT_SECONDS: Final = 20.0
+"""How long the form waits, since a visitor would have to upload the file again."""
 CHECKS_RUNNING_MAX: Final = 16
 OUTCOMES_KEPT: Final = 16_384
 
@@ -53,7 +55,7 @@ class PortraitChecks:
         self._outcomes: dict[Hashable, Regenerated] = {}
 
     async def outcome(
-        self, key: Hashable, check: Callable[[], Awaitable[Regenerated | None]]
+        self, key: Hashable, check: Callable[[], Awaitable[Regenerated | None]], *, wait_seconds: float
     ) -> Regenerated | None:
         """Return the outcome of `check`, which depends on nothing but `key`, or None if there is none for now."""
 
@@ -63,7 +65,7 @@ class PortraitChecks:
             return found
 
         try:
-            return self._outcomes.get(key) or await self.tasks.run(key, check_and_keep, WAIT_SECONDS)
+            return self._outcomes.get(key) or await self.tasks.run(key, check_and_keep, wait_seconds)
         except (ApiProblem, CannotRegenerate, StorageUnavailable):
             return None
 
@@ -92,7 +94,7 @@ async def check_portrait(
         shown_pixels: the pixel hash of the file, or None if it has none.
         data: the file.
     """
-    found = await _check_record(request, claim)
+    found = await _check_record(request, claim, wait_seconds=FORM_WAIT_SECONDS)
     if found is not Regenerated.PIXELS_ONLY:
         return found
     return await context_of(request).reader.run(lambda: _compare(claim, shown_pixels, data))
@@ -102,7 +104,7 @@ async def check_shown_portrait(
     request: web.Request, claim: Mapping[str, Any], *, shows_file: bool
 ) -> Regenerated | None:
     """Do as `check_portrait` with the registered file, if this node stores it. No peer is asked for it."""
-    found = await _check_record(request, claim)
+    found = await _check_record(request, claim, wait_seconds=WAIT_SECONDS)
     context, digest = context_of(request), bytes.fromhex(claim["file_hash"])
     objects = context.objects
     if found is not Regenerated.PIXELS_ONLY or not shows_file or objects is None:
@@ -113,10 +115,13 @@ async def check_shown_portrait(
             return None
         return await context.uploads.run(data, lambda file: _compare(claim, _pixel_hash_of(file), file))
 
-    return await request.app[CHECKS].outcome(("file", claim["pixel_hash"], digest), check) or found
+    key = ("file", claim["pixel_hash"], digest)
+    return await request.app[CHECKS].outcome(key, check, wait_seconds=WAIT_SECONDS) or found
 
 
-async def _check_record(request: web.Request, claim: Mapping[str, Any]) -> Regenerated | None:
+async def _check_record(
+    request: web.Request, claim: Mapping[str, Any], *, wait_seconds: float
+) -> Regenerated | None:
     """Find out whether the seed of a registration gives its pixel hash."""
     context, checks, thumbnails = context_of(request), request.app[CHECKS], request.app[THUMBNAILS]
     portrait, is_shown = await context.reader.view(
@@ -133,7 +138,7 @@ async def _check_record(request: web.Request, claim: Mapping[str, Any]) -> Regen
         return Regenerated.OTHER if pixels is None else Regenerated.PIXELS_ONLY
 
     key = ("record", claim["batch"], claim["record_index"])
-    return await checks.outcome(key, check) or Regenerated.NOT_TRIED
+    return await checks.outcome(key, check, wait_seconds=wait_seconds) or Regenerated.NOT_TRIED
 
 
 def _compare(claim: Mapping[str, Any], shown_pixels: bytes | None, data: bytes) -> Regenerated:

@@ -361,7 +361,7 @@ async def test_a_slow_client_is_dropped_only_while_all_places_are_taken(monkeypa
         load=SimpleNamespace(downloads=Counter(["dataset.zip"])),
         config=SimpleNamespace(downloads_at_once=places),
     )
-    client = batch_downloads._Client(context, SimpleNamespace(write=partial(asyncio.sleep, 0)))
+    client = batch_downloads._Client(context, SimpleNamespace(write=partial(asyncio.sleep, 0)), "dataset.zip")
     with pytest.raises(TimeoutError) if places == 1 else nullcontext():
         await client.write(bytes(2 * batch_downloads.WRITE_BYTES))
 

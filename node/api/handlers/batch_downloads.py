@@ -17,7 +17,6 @@ from aiohttp import web
 
 from ....media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
 from ...image_store.s3_bucket import StorageUnavailable
-from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, try_again
 from ..base.lanes import Lane, in_lane
 from ..base.parameters import path_hash
@@ -37,6 +36,8 @@ WRITE_SECONDS: Final = 60.0
 """A client that takes longer for `WRITE_BYTES` is dropped, so that it cannot keep others from downloading."""
 SLOW_BYTES_PER_SECOND: Final = 2**16
 """While all places are taken, a client that reads less on average is dropped. Otherwise it could keep its place for days."""
+CHECK_SECONDS: Final = 5.0
+"""How often a download looks whether its batch was withdrawn or hidden. Single images are checked after the last one."""
 HELD_BACK_BYTES: Final = 2
 """This much of each step waits for the next. A cut file so ends within an entry or a line, where every reader notices."""
 NAME_DIGITS: Final = 12
@@ -98,14 +99,16 @@ def why_no_download(context: ApiContext) -> Refusal | None:
     return Refusal.BUSY if running[ZIP_FILE] + running[METADATA_FILE] >= limit else None
 
 
+def _why_no_place(context: ApiContext, name: str) -> Refusal | None:
+    if name == PROOF_FILE:
+        return Refusal.BUSY if context.load.downloads[name] >= PROOFS_AT_ONCE else None
+    return why_no_download(context)
+
+
 @contextmanager
 def _running(context: ApiContext, name: str) -> Iterator[None]:
     """Count a download of the file `name` for the duration of the block. Raise `ApiProblem` if there are too many."""
-    running = context.load.downloads
-    if name == PROOF_FILE:
-        refusal = Refusal.BUSY if running[name] >= PROOFS_AT_ONCE else None
-    else:
-        refusal = why_no_download(context)
+    running, refusal = context.load.downloads, _why_no_place(context, name)
     if refusal is Refusal.OFF:
         raise ApiProblem(403, refusal, "this node offers no downloads; use `facechain fetch`")
     if refusal is Refusal.BUSY:
@@ -145,7 +148,7 @@ async def _send(
         {"Content-Type": media_type, "Content-Disposition": f'attachment; filename="{name}"'}
     )
     set_sharing_headers(request, response, context.config)
-    is_whole, client = False, _Client(context, response)
+    is_whole, client = False, _Client(context, response, name)
     try:
         await response.prepare(request)
         if request.method != "HEAD":
@@ -171,8 +174,8 @@ async def _send(
 class _Client:
     """Writes to a client, and raises `TimeoutError` if it reads so slowly that it keeps others from downloading."""
 
-    def __init__(self, context: ApiContext, response: web.StreamResponse) -> None:
-        self._context, self._response = context, response
+    def __init__(self, context: ApiContext, response: web.StreamResponse, name: str) -> None:
+        self._context, self._response, self._name = context, response, name
         self._sent_bytes, self._waited_seconds = 0, 0.0
 
     async def write(self, data: bytes) -> None:
@@ -183,7 +186,7 @@ class _Client:
             self._sent_bytes += len(piece)
             self._waited_seconds += time.monotonic() - began
             is_slow = self._waited_seconds > WRITE_SECONDS + self._sent_bytes / SLOW_BYTES_PER_SECOND
-            if is_slow and why_no_download(self._context) is Refusal.BUSY:
+            if is_slow and _why_no_place(self._context, self._name) is Refusal.BUSY:
                 raise TimeoutError
 
 
@@ -191,15 +194,14 @@ async def _checked_steps(
     context: ApiContext, pieces: Iterator[bytes], contents: BatchContents | None
 ) -> AsyncGenerator[bytes]:
     """Yield a file in steps, at least one. Raise `ApiProblem` once the node would no longer send `contents`."""
-    checked: object = None
-
-    def check(snapshot: ChainSnapshot, *, each_image: bool) -> object:
-        if contents is not None and (each_image or snapshot.version != checked):
-            contents.check_still_served(snapshot, context, each_image=each_image)
-        return snapshot.version
-
+    due = time.monotonic() + CHECK_SECONDS
     while taken := await context.reader.transfer(lambda: _next_step(pieces)):
-        checked = await context.reader.view(partial(check, each_image=taken[-1] == END_OF_IMAGES))
+        is_end = taken[-1] == END_OF_IMAGES
+        if contents is not None and (is_end or time.monotonic() > due):
+            await context.reader.view(
+                partial(contents.check_still_served, context=context, each_image=is_end)
+            )
+            due = time.monotonic() + CHECK_SECONDS
         yield b"".join(taken)
 
 

@@ -56,10 +56,12 @@ def test_terms_and_credit_are_printed_and_written(capsys):
 
 def test_terms_that_the_user_has_edited_are_kept(capsys):
     output(capsys, *COMMAND)
-    TERMS.write_text("mine")
+    edited = TERMS.read_bytes().replace(b"Joo 2021)\n", b"Joo 2021); also credit ACME\n")
+    assert b"ACME" in edited
+    TERMS.write_bytes(edited)
     for _ in range(2):
         output(capsys, *COMMAND)
-    assert TERMS.read_text() == "mine"
+    assert TERMS.read_bytes() == edited
 
 
 def test_the_terms_of_earlier_images_do_not_stay_beside_those_of_another_generator(capsys):
