@@ -7,6 +7,7 @@ depends on whether the user has a network of their own, a test network, or nothi
 from __future__ import annotations
 
 import os
+import re
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress
@@ -23,7 +24,7 @@ from ..node.client.base.errors import ClientError
 from ..node.client.base.links import is_local_link, read_link
 from ..node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
 from ..node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
-from ..node.client.submitting.delivery import KEPT_NOTE
+from ..node.client.submitting.delivery import KEPT_NOTE, RESUME_ADVICE
 from ..node.client.submitting.key_rotation_lookup import NO_ROLE
 from ..node.keys.keystore import KeyNotFound, Keystore
 from ..node.settings.data_dir import DataDir, default_data_dir
@@ -38,13 +39,12 @@ _WRITERS: Final = ("produce", "submit")
 
 def fitted_step(error: BaseException, arguments: Sequence[str]) -> str | None:
     """Return the next step after `error` ended the command line `arguments`, or None if its own advice fits."""
+    situation, step = _Situation(arguments), None
     with suppress(OSError, ReportedError):  # a damaged file must not hide the first error
-        step = _Situation(arguments).step_after(error)
-        is_kept = KEPT_NOTE in getattr(error, "__notes__", ())
-        if step is None and is_kept and "submit" in arguments and advice_of(error) == START_THE_NODE:
-            return f"{START_THE_NODE}, and then run `facechain submit --resume`"
-        return step
-    return None
+        step = situation.step_after(error)
+    if KEPT_NOTE in getattr(error, "__notes__", ()):
+        return situation.with_resuming(step or advice_of(error) or RESUME_ADVICE)
+    return step
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +68,19 @@ class _Situation:
         if isinstance(error, ClientError) and error.message.startswith(TOKEN_CODE):
             return self._get_token()
         return None
+
+    def with_resuming(self, step: str) -> str:
+        """Add to a step how the batch that waits in the outbox is sent afterwards."""
+        api = self._typed("--api")
+        same_node = f" --api {shlex.quote(without_credentials(api))}" if api else ""
+        resume = f"run `facechain submit --resume{same_node}{self._same_data_dir()}`"
+        if step == RESUME_ADVICE:
+            return f"to send it, {resume}"
+        if "--resume" in self.arguments or re.search("`facechain (submit|produce) |command again", step):
+            return step
+        if "`export" in step:  # that leads to another data directory, whose outbox lacks the batch
+            return f"{step}, and then repeat your command"
+        return f"{step}, and then {resume}"
 
     @property
     def _command(self) -> str:
@@ -117,11 +130,11 @@ class _Situation:
         return f"to use your test network, run `{record.export_line}`"
 
     def _get_node(self) -> str | None:
-        for link in filter(is_web_address, self.arguments):
-            with suppress(ClientError):
-                node = read_link(link).node
-                if node != without_credentials(self._api) and not self._typed("--api"):
-                    return f"to ask the link's node, {changed_command({'--api': node}, self.arguments)}"
+        """Never name a link's node: `audit` and `fetch` have just asked it, and other commands would send it the token."""
+        if self._command in {"audit", "fetch"} and not self._typed("--api"):
+            for link in filter(is_web_address, self.arguments):
+                if base_url(read_link(link).node) != without_credentials(self._api):
+                    return "name another node of the batch's network with --api"
         if not is_local_link(self._api) or self._typed("--api"):
             return None
         record, data_dir = self._test_network(), self._data_dir

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.dataset.link import is_web_address
 from ...node.settings.data_dir import known_network
 from ..common.hexadecimal import batch_id_of, read_hash
 from ..common.key_files_and_passphrases import Passphrases, open_key, public_key
@@ -252,11 +253,13 @@ def show(
         opener = read_view_key(view_key, passphrases.existing)
     else:
         opener = open_key(data_dir, str(key), passphrases)
-    subject = batch_id_of(subject, api, data_dir)
+    named, trusted = batch_id_of(subject, api, data_dir), known_network(data_dir)
     shown = ask_node(
         api,
         data_dir,
-        lambda client: fetch_images(client, subject, opener, out, trusted=known_network(data_dir)),
+        lambda client: fetch_images(
+            client, named, opener, out, trusted=trusted, is_whole_batch=is_web_address(subject)
+        ),
     )
     emit(shown.to_json(), as_json=as_json, lines=shown.lines())
     shown.check()

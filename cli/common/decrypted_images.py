@@ -33,8 +33,16 @@ class DecryptedImages(SavedImages):
 
 
 async def fetch_images(
-    client: NodeApi, subject: str, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
+    client: NodeApi,
+    subject: str,
+    opener: DecryptionKey,
+    folder: Path,
+    *,
+    trusted: bytes | None,
+    is_whole_batch: bool = False,
 ) -> DecryptedImages:
     """Download, decrypt and save the images that `subject` names: a batch id, an image's hash or an image file."""
-    saved = await save_images(client, hash_or_file(subject), opener, folder, trusted=trusted)
+    saved = await save_images(
+        client, hash_or_file(subject), opener, folder, trusted=trusted, is_whole_batch=is_whole_batch
+    )
     return DecryptedImages(**vars(saved))

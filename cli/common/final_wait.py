@@ -10,7 +10,7 @@ import click
 from click.core import ParameterSource
 
 from .options import DEFAULT_WAIT_SECONDS, Command, add_options
-from .output import say
+from .output import say, say_detail
 
 if TYPE_CHECKING:
     from ...node.client.base.checkpoint_status import Checkpoints, Overdue
@@ -81,7 +81,7 @@ def await_final(
 
     ids = [part.id for receipt in receipts for part in receipt.parts if part.id is not None]
     if not is_quiet:
-        say("waiting for a checkpoint, which takes some minutes")
+        say_detail("waiting for a checkpoint, which takes some minutes")
 
     async def wait(client: NodeApi) -> int:
         async def warn(checkpoints: Checkpoints, overdue: Overdue) -> None:

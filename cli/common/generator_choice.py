@@ -81,17 +81,18 @@ class GeneratorChoice:
         from ...media.portraits.recipe import PORTRAITS_SHA256
 
         if begun_with == PORTRAITS_SHA256.hex():
-            reason = "the stopped run began with it"
+            say("using --generator portraits, because the stopped run began with it")
         elif self.portraits() != PortraitOptions():
-            reason = "--with, --per-person and --variety apply only to portraits"
+            say_detail(
+                "using --generator portraits, because --with, --per-person and --variety apply only to portraits"
+            )
         else:
             try:
                 return open_any_generator(DEFAULT_GENERATOR)
             except ModuleNotFoundError as error:
                 if not _is_for_pytorch(error) or begun_with in CELEBA_GENERATORS:
                     raise
-            reason = f"the default, {DEFAULT_GENERATOR}, needs PyTorch"
-        say(f"using --generator portraits, because {reason}")
+            say(f"using --generator portraits, because the default, {DEFAULT_GENERATOR}, needs PyTorch")
         return open_any_generator("portraits")
 
     def micro_batch_for(self, width: int, height: int, *, quiet: bool = False) -> int:

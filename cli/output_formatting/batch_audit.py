@@ -14,7 +14,7 @@ from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.data_set.results import BatchAudit
 from ...node.client.auditing.image.bulk_audit import ImageProblem
 from ..common.output import facts
-from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, offline_line, remedy_lines
+from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, remedy_lines
 from .bulk_audit_lines import printable_name
 from .data_set_statements import (
     EXACT,
@@ -33,6 +33,7 @@ from .data_set_statements import (
     label_lines,
     labels_text,
     names_text,
+    proof_age_line,
     proof_lines,
 )
 from .short_texts import images_text
@@ -115,10 +116,10 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
         lines.append(_completeness(found))
     if found.network_from_link:
         lines.append(FROM_LINK)
-    if not found.withdrawals_proven:
+    if is_offline:
+        lines.append(proof_age_line([found.batch], withdrawals_proven=found.withdrawals_proven))
+    elif not found.withdrawals_proven:
         lines.append(WITHDRAWALS_UNPROVEN)
-    elif is_offline:
-        lines.append(offline_line(min(part.claim.as_of_ms for part in found.batch.parts)))
     stories = [part.provenance for part in found.batch.parts]
     return [*lines, *facts(brief_rows(stories, batch=found.batch.id, is_trusted=found.network_trusted))]
 

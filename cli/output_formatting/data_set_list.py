@@ -36,6 +36,14 @@ def data_set_lines(entries: Sequence[ListedDataSet], *, with_links: bool) -> lis
     return columns(rows[0], rows[1:]) if rows else []
 
 
+def fetch_argument(entries: Iterable[ListedDataSet], *, with_links: bool) -> str | None:
+    """Return the link or id of the first data set that can be fetched."""
+    for entry in entries:
+        if entry.result == "verified" and not entry.pruned:
+            return entry.link if with_links or _is_repeated(entry) else entry.short_id
+    return None
+
+
 def _images(entry: ListedDataSet) -> str:
     is_partial = entry.removed_images and entry.result != "withdrawn"
     return (f"{entry.images - entry.removed_images:,} of " if is_partial else "") + images_text(entry.images)

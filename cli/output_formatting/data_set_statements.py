@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from ...media.files.image_finder import SHOWN_MAX, join_names
 from ...node.client.auditing.image.regenerator import NOT_SAMPLED
-from .audit import ONLY_A_CLAIM
+from .audit import ONLY_A_CLAIM, offline_line
 from .bulk_audit_lines import printable_name
-from .short_texts import images_text
+from .short_texts import date_text, images_text
 
 if TYPE_CHECKING:
+    from ...consensus.audit.batch_evidence import RegisteredBatch
     from ...media.dataset.card_check import CardCheck
     from ...node.client.auditing.data_set.label_comparison import LabelCheck
     from ...node.client.auditing.data_set.results import BatchAudit, LooseAudit
@@ -73,22 +74,36 @@ def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> 
     yield proven or ONLY_A_CLAIM
     yield from _limit_lines(found)
     files = found.not_checked
-    labels = () if found.labels is None else (*found.labels.not_checked, *found.labels.not_compared)
+    labels = () if found.labels is None else found.labels.not_checked
     parts = [_few_names(files, "file")] if files else []
     if labels:
         named = len(labels) == 1 and not files
         parts.append(f"the label {names_text(labels)}" if named else _counted(len(labels), "label"))
     if parts:
         yield f"Not checked: {', and '.join(parts)}."
+    tables = () if found.labels is None else found.labels.not_compared
+    others = dict.fromkeys((*tables, *(found.not_compared if proven else ())))
+    if names := [name for name in others if name not in files]:
+        yield f"Not compared: {_few_names(names)}."
 
 
-def _few_names(names: Sequence[str], noun: str) -> str:
+def proof_age_line(batches: Iterable[RegisteredBatch], *, withdrawals_proven: bool) -> str:
+    """Say of which date the proof files of `batches` are, and which withdrawals they cannot show."""
+    as_of_ms = min((part.claim.as_of_ms for batch in batches for part in batch.parts), default=None)
+    if as_of_ms is not None and withdrawals_proven:
+        return offline_line(as_of_ms)
+    start = "The proof" if as_of_ms is None else f"The proof is as of {date_text(as_of_ms)}. It"
+    return f"{start} covers neither later withdrawals nor those of single images."
+
+
+def _few_names(names: Sequence[str], noun: str | None = None) -> str:
     """Join as many names as fit into a line, and count the others."""
     count = 1
     while count < min(len(names), SHOWN_MAX) and len(", ".join(names[: count + 1])) <= _NAMES_CHARACTERS_MAX:
         count += 1
-    rest = f" and {_counted(len(names) - count, f'more {noun}')}" if names[count:] else ""
-    return names_text(names[:count]) + rest
+    rest = len(names) - count
+    more = f"{rest:,} more" if noun is None else _counted(rest, f"more {noun}")
+    return names_text(names[:count]) + (f" and {more}" if rest else "")
 
 
 def _counted(count: int, noun: str) -> str:

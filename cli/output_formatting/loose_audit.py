@@ -15,7 +15,6 @@ from .data_set_statements import (
     FROM_LINK,
     NOT_EXACT,
     ONLY_FROM_LINK,
-    WITHDRAWALS_UNPROVEN,
     brief_proof_lines,
     cause_rows,
     completeness,
@@ -26,6 +25,7 @@ from .data_set_statements import (
     label_lines,
     labels_text,
     names_text,
+    proof_age_line,
     proof_lines,
 )
 from .short_texts import images_text
@@ -117,12 +117,13 @@ def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
     if found.is_proven:
         lines.append(NOT_EXACT)
     only = found.shares[0] if len(found.shares) == 1 else None
-    if only is not None and not only.is_complete:
-        lines.append(_completeness(only))
+    if partial := sum(not share.is_complete for share in found.shares):
+        of_several = f"Incomplete: images are missing from {partial:,} of the {len(found.shares):,} batches."
+        lines.append(of_several if only is None else _completeness(only))
     if any(share.network_from_link for share in found.shares):
         lines.append(FROM_LINK)
     if is_offline:
-        lines.append(WITHDRAWALS_UNPROVEN)
+        lines.append(proof_age_line((share.batch for share in found.shares), withdrawals_proven=False))
     if found.unnamed_parts:
         lines.append(_more_batches(found))
     stories = [part.provenance for share in found.shares for part in share.batch.parts]

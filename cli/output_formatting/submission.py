@@ -31,7 +31,7 @@ _PUBLISHED_AS: Final = {
 def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
     """Return the receipt of a batch as lines of text: in brief, or in full with `verbose` or if anything is missing."""
     if not (verbose or receipt.missing or receipt.upload.failed):
-        return brief_receipt_lines(receipt)
+        return brief_receipt_lines(receipt, rows=[("terms", _terms(receipt))])
     return [*_statement_table(receipt), "", *facts(_facts(receipt)), *_how_to_fetch(receipt)]
 
 
@@ -48,7 +48,10 @@ def brief_receipt_lines(
     first += " (submitted before)" if receipt.is_resubmission else ""
     shown: list[tuple[str, object]] = [] if receipt.title is None else [("title", receipt.title)]
     shown += [("author", author_text(receipt.author, receipt.author_name)), *rows]
-    if is_public and not has_files:
+    if is_public and not has_files and receipt.upload.files_state is UploadState.NOT_TAKEN:
+        shown.append(("files", "not uploaded, so the batch cannot be fetched"))
+        shown.append(("cause", receipt.upload.skipped))
+    elif is_public and not has_files:
         shown.append(("files", "not all uploaded, so the batch cannot be fetched yet"))
     elif receipt.publication is not None and not is_public:
         shown.append(("files", _PUBLISHED_AS[receipt.publication]))
@@ -59,9 +62,13 @@ def brief_receipt_lines(
     lines = [first, *facts(shown)]
     if is_public and receipt.link is not None and is_local_link(receipt.link):
         lines.append(sentence(_LOCAL_LINK))
-    if receipt.publication == "encrypted" and len(receipt.parts) > 1:  # viewers open it part by part
-        lines += facts((part.label, (part.id or b"").hex()) for part in receipt.parts)
     return lines
+
+
+def _terms(receipt: SubmissionReceipt) -> str:
+    if receipt.has_earlier_model:
+        return "those of the model that was registered before; `facechain audit` shows them"
+    return receipt.terms or "not stated"
 
 
 def _statement_table(receipt: SubmissionReceipt) -> list[str]:
@@ -80,6 +87,8 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     if receipt.batch is not None:
         yield "batch", receipt.batch.hex()
     yield "images", receipt.images
+    if receipt.terms is not None:
+        yield "terms", receipt.terms
     if receipt.publication is not None:
         yield "published as", _PUBLISHED_AS[receipt.publication]
     yield "receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level

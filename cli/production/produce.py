@@ -661,6 +661,8 @@ def _full_lines(
     result: dict[str, object],
 ) -> list[str]:
     shown = result | {"withheld": batch.withheld or None, "terms": batch.terms}
+    if receipt is not None and receipt.terms is not None:
+        del shown["terms"]  # the receipt has them
     shown["published_labels"] = plain(tuple(batch.published_labels)) if batch.published_labels else None
     if batch.next_first is not None:
         shown["next_first"] = f"{batch.next_first} (to add people, give this as --first with the same seed)"

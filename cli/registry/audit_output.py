@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-from collections import Counter
 from collections.abc import Iterable, Sequence
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Any, Final
@@ -13,9 +12,8 @@ import click
 
 from ...node.client.auditing.data_set.audit_options import AuditListener
 from ...node.client.auditing.data_set.results import most_severe_code
-from ..common.output import emit, emit_report, facts, say, say_left_out, show
+from ..common.output import emit, emit_report, say, say_left_out, show
 from ..errors import ExitCode, UsageError
-from ..output_formatting.audit import ONLY_A_CLAIM, brief_rows, headline, plain_headline, reproduction_note
 from ..output_formatting.bulk_audit_lines import (
     RegenerationCounts,
     ResultRow,
@@ -25,13 +23,12 @@ from ..output_formatting.bulk_audit_lines import (
     summary_line,
     text_line,
 )
-from ..output_formatting.short_texts import images_text
+from ..output_formatting.verified_files import VerifiedFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...consensus.audit.extract_provenance import Provenance
     from ...media.dataset.reader import Contents
     from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
     from ...node.client.auditing.image.bulk_audit import Audited
@@ -87,10 +84,7 @@ class AuditOutput(AuditListener):
         self.counts_verified_files = False
         """Whether the files that pass are only counted, and not printed one by one."""
         self._verbose = verbose
-        self._counted: Counter[str] = Counter()
-        """How many verified files of a plain folder have each headline."""
-        self._origins: dict[tuple[bytes, bytes], Provenance] = {}
-        """The provenance of one such file for each author and model."""
+        self._counted = VerifiedFiles()
         self._has_shown_images = False
         self._path = path
         self._commands = commands
@@ -179,16 +173,8 @@ class AuditOutput(AuditListener):
         if audit is None or audit.primary is None or (story := audit.primary.story) is None:
             return False
         if self._is_plain:  # any other folder gets a report
-            self._counted[plain_headline(headline(audit)) + reproduction_note(audit.reproduction)] += 1
-            self._origins[story.author, b"" if story.model is None else story.model.id] = story
+            self._counted.add(audit, story, is_from_link=item.network_from_link)
         return True
-
-    def _show_counted(self) -> None:
-        lines = [f"VERIFIED  {images_text(count)}  {text}" for text, count in self._counted.items()]
-        if self._counts.reproduced < self._counted.total():
-            lines.append(ONLY_A_CLAIM)
-        rows = brief_rows(list(self._origins.values()), batch=None, is_trusted=True)
-        emit_report(None, as_json=False, lines=[*lines, *facts(rows)])
 
     def release(self, *, is_exact: bool = False) -> None:
         """Print the lines that were held back."""
@@ -288,7 +274,7 @@ class AuditOutput(AuditListener):
                     sum(item["reproduced"] for item in self._loose) + self._counts.reproduced
                 )
         if self._counted:
-            self._show_counted()
+            emit_report(None, as_json=False, lines=self._counted.lines())
         for line in self._counts.lines():
             say(line)
         if self._lacks_network:

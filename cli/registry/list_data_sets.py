@@ -13,7 +13,7 @@ from ...node.client.base.node_url import without_credentials
 from ..common.options import api_option, data_dir_option, examples, is_typed, json_option
 from ..common.output import emit, say, say_command
 from ..common.trusted_network import node_client, trusted_network
-from ..output_formatting.data_set_list import data_set_lines, data_set_paragraphs
+from ..output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -69,8 +69,10 @@ def list_command(
         older, matching = " older" * bool(page.total), " with these words" * bool(words)
         say(f"The node lists no{older} published data set{matching}.")
         return
-    say("This list is the node's word. `facechain fetch` downloads a data set and checks it.")
+    say("This list is the node's word, and is not checked.")
     same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
+    if (example := fetch_argument(page.data_sets, with_links=with_links)) is not None:
+        say_command(f"To download and check one: {shlex.join(['facechain', 'fetch', example, *same_node])}")
     if page.next_before is not None:
         options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *same_node]
         options += ["--verbose"] if verbose else []

@@ -1,7 +1,9 @@
 """Decrypts the images of private batches, and creates the view grants that allow this.
 
 A private batch's images are encrypted with one content key. A view grant is a statement that carries this
-key, encrypted for one viewer. The node is not trusted: statement signatures, file hashes and the pixel hashes
+key, encrypted for one viewer. All parts of a batch share the key, so a grant for one part opens all.
+
+The node is not trusted: statement signatures, file hashes and the pixel hashes
 of the decrypted images are all checked here.
 """
 
@@ -10,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
@@ -18,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
+from .submitting.batch_parts import all_parts, registered_parts, whole_batch_parts
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -157,6 +160,25 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Pri
     return PrivateBatch(id=batch_id, author=statement.author, header=header, payload=payload)
 
 
+async def _find_parts(
+    client: NodeApi, batch_id: bytes, ids: Iterable[bytes], network_id: bytes
+) -> list[PrivateBatch]:
+    """Fetch the parts `ids`, which the node lists for `batch_id`, and check that they are that batch, whole and in order."""
+    parts = [await find_batch(client, part, network_id) for part in ids]
+    first = parts[0]
+    origins = {(part.author, part.header.group, part.header.manifest_hash) for part in parts}
+    if len(origins) > 1 or batch_id not in {first.id, first.header.group}:
+        raise CheckFailedError(
+            f"the node lists parts that are not those of batch {batch_id.hex()}", advice="ask another node"
+        )
+    if [part.header.part_index for part in parts] != list(range(first.header.part_count)):
+        raise NotFoundError(
+            f"the node does not have all {first.header.part_count} parts of batch {batch_id.hex()}",
+            advice="wait until all are in a block, or ask another node",
+        )
+    return parts
+
+
 async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
     """Return the symmetric key of an encrypted batch, taken from the newest valid grant of access to `viewer`.
 
@@ -270,25 +292,46 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
 
 
 async def save_images(
-    client: NodeApi, subject: Path | bytes, opener: DecryptionKey, folder: Path, *, trusted: bytes | None
+    client: NodeApi,
+    subject: Path | bytes,
+    opener: DecryptionKey,
+    folder: Path,
+    *,
+    trusted: bytes | None,
+    is_whole_batch: bool = False,
 ) -> SavedImages:
     """Download and decrypt the images of a private batch, and save them in `folder`.
 
-    `subject` is a batch's id, which selects all its images, or the hash or path of one image.
+    `subject` is the id of a batch or of one part, which selects all its images, or the hash or path of one image.
+    With `is_whole_batch`, the id of a first part means all parts, as it does in a link. The images of several parts
+    are numbered consecutively.
     """
     network_id = trusted or (await client.status()).network_id
-    batch, numbers = await _resolve_subject(client, subject, network_id)
-    key = await _content_key(client, batch, opener, network_id)
-    saved = SavedImages(batch=batch.id, folder=folder)
+    list_parts = whole_batch_parts if is_whole_batch else registered_parts
+    if isinstance(subject, bytes) and (ids := await list_parts(client, subject)):
+        parts = await _find_parts(client, subject, ids, network_id)
+        wanted = [(part, range(len(part.payload.records))) for part in parts]
+        saved = SavedImages(batch=subject, folder=folder)
+    else:
+        wanted = [await _resolve_subject(client, subject, network_id)]
+        saved = SavedImages(batch=wanted[0][0].id, folder=folder)
+    key = await _content_key(client, wanted[0][0], opener, network_id)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    async for image in open_images(client, batch, key, numbers):
-        if image.fault is not None:
-            saved.faults[image.number] = image.fault
-        elif image.data is None:
-            saved.missing.append(image.number)
-        else:
-            saved.files.append(await in_thread(_write, folder, image, image.data))
+    first = 0
+    for batch, numbers in wanted:
+        async for image in open_images(client, batch, key, numbers):
+            await _save(replace(image, number=first + image.number), saved)
+        first += len(numbers)
     return saved
+
+
+async def _save(image: DecryptedImage, saved: SavedImages) -> None:
+    if image.fault is not None:
+        saved.faults[image.number] = image.fault
+    elif image.data is None:
+        saved.missing.append(image.number)
+    else:
+        saved.files.append(await in_thread(_write, saved.folder, image, image.data))
 
 
 async def _resolve_subject(
@@ -325,7 +368,15 @@ async def _content_key(
         return opener
     if isinstance(opener, LedgerKey):
         return await authors_key(client, batch.id, opener, network_id)
-    return await granted_key(client, batch.id, opener, network_id)
+    parts = await all_parts(client, batch.id) if batch.header.part_count > 1 else ()
+    errors: list[NotFoundError | RefusedError] = []
+    for part in dict.fromkeys((batch.id, *parts)):
+        try:
+            return await granted_key(client, part, opener, network_id)
+        except (NotFoundError, RefusedError) as error:
+            errors.append(error)
+    # That a grant has ended says more than that another part has none.
+    raise next((error for error in errors if isinstance(error, RefusedError)), errors[0])
 
 
 def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
@@ -356,7 +407,7 @@ async def draft_grant(
 
     The statement carries the batch's symmetric key, encrypted for the viewer. `key` is that symmetric key, or
     the author's signing key from which it is derived. The viewer's public encryption key is taken from the
-    node, unverified.
+    node, unverified. The grant for a batch of several parts names the first part, and opens all.
     """
     from ...consensus.payloads import ViewGrant
     from ..keys import view_keys
@@ -367,6 +418,8 @@ async def draft_grant(
             f"key {viewer.hex()} does not have the role viewer", advice="ask the administrators to grant it"
         )
     network_id = trusted or (await client.status()).network_id
+    if ids := await registered_parts(client, batch):
+        batch = (await _find_parts(client, batch, ids, network_id))[0].id
     secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
     about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=viewer)
     try:

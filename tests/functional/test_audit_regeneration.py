@@ -288,7 +288,7 @@ def test_stranger_verifies_a_folder_offline(node, capsys, monkeypatch, silent):
     verify = ("verify", BATCH, "p", "--regenerate", "--network", node.genesis.network_id.hex())
     text = said(capsys, *verify)
     assert "Proven:" in text
-    assert "does not rule out that single images were withdrawn" in text
+    assert "covers neither later withdrawals nor those of single images" in text
     assert "Proven: for the image" in said(capsys, "verify", batch.files[0], *verify[2:])
     said(capsys, *verify[:-1], "1" * 64, code=2)
     batch.files[1].unlink()
@@ -304,6 +304,9 @@ def test_produced_folder_of_another_generator_is_reproduced_but_not_proven(keepe
     text = said(capsys, "audit", BATCH, "--regenerate", "-v", *generator)
     assert "5 regenerated" in text
     assert "does not rule out a photograph" in text
+    text = said(capsys, "audit", shutil.copytree(BATCH / "images", "plain"), "--regenerate", *generator)
+    assert "5, of which 5 matched" in text
+    assert "does not prove that the claim is true" in text
     assert "5 present, 0 regenerated" in said(capsys, "audit", "unnamed", "-v")
     for name in ("images/00000004.png", "metadata.jsonl"):
         Path("unnamed", name).unlink()

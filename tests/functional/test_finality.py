@@ -64,10 +64,17 @@ def has_peers(net, monkeypatch):
 
 @pytest.mark.usefixtures("has_peers")
 @pytest.mark.parametrize(
-    "command", ["submit --batch faces", "submit --resume", "produce --images faces --model trial --out out"]
+    "command",
+    [
+        "submit --batch faces",
+        "submit --resume",
+        "produce --images faces --model trial --out out --title T --publish-labels",
+    ],
 )
 def test_wait_final_ends_when_a_stranger_can_verify(net, tmp_path, command):
     images(tmp_path / "faces", 2)
+    if "--publish-labels" in command:
+        (tmp_path / "faces/metadata.csv").write_text("file_name,age\n00000000.png,3\n00000001.png,4\n")
     if "--resume" in command:
         net.json("submit --batch faces --key lab --wait 1")
         code, text = net.run("submit --batch faces --key lab --wait final --timeout 1")
@@ -77,9 +84,18 @@ def test_wait_final_ends_when_a_stranger_can_verify(net, tmp_path, command):
             stack.enter_context(witnessing(net, key, depth=0))
         code, text = net.run(f"{command} --key lab --wait final")
     assert (code, "final: proofs verify" in text) == (0, True), text
+    assert len(text.splitlines()) <= 9, text  # the row `dropped` would be the tenth
     assert net.audit_and_verify("faces/00000000.png") == ("verified", "verified")
     (height,) = re.findall(r"^facechain_checkpoint_height (\d+)", net.page("metrics"), re.MULTILINE)
     assert int(height) == net.get("checkpoint")["checkpoint"]["height"]
+
+
+@pytest.mark.usefixtures("has_peers")
+def test_private_portraits_with_wait_final_leave_a_line_for_dropped_images(net, monkeypatch):
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    with witnessing(net, ALICE, depth=0), witnessing(net, BOB, depth=0):
+        code, text = net.run("produce --private --title T --variety low --count 2 --key lab --wait final")
+    assert (code, "final: proofs verify" in text, len(text.splitlines()) <= 9) == (0, True, True), text
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """On success, the main commands print a few lines, counting both streams. They keep verdict, author, terms and link."""
 
 import re
+import shlex
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,11 +10,14 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.cli.output_formatting.audit import ONLY_A_CLAIM
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from support.chain import SUBMITTER
 from support.commands import failure, output
-from support.submitting import images, submit
+from support.submitting import images, produced, serve, submit
 
 AUTHOR, TERMS = SUBMITTER.public.hex()[:12], "CC BY 4.0"
+AS_OF = ("The proof is as of 20", "later withdrawals")
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +42,7 @@ def answer(capsys):
 def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path):
     produce = "produce --generator portraits --count 12 --title People --key sam --wait 1"
     link = re.findall(r"http\S+", answer(produce, 10, "PUBLISHED: 12 images", AUTHOR, TERMS, "People"))[0]
-    answer("submit --batch people --key sam", 10, "PUBLISHED: 12 images", AUTHOR, link)
+    answer("submit --batch people --key sam", 10, "PUBLISHED: 12 images", AUTHOR, TERMS, link)
     answer("audit people", 10, "VERIFIED", AUTHOR, TERMS, "Proven", "Not checked: clustering/", "Not exact")
     image = output(capsys, "audit", "people/images/00000003.png")
     for subject in ("people/images/00000003.png", image["hash"], image["claims"][0]["story"]["batch"]):
@@ -48,7 +52,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
         "verify people/images/00000003.png people.fcproof", 10, "VERIFIED", AUTHOR, TERMS, "does not prove"
     )
     shutil.copytree("people/images", "plain")
-    answer("audit plain", 10, "VERIFIED  12 images", AUTHOR, TERMS)
+    assert ONLY_A_CLAIM not in answer("audit plain", 10, "VERIFIED  12 images", AUTHOR, TERMS)
 
     network = ["--trust-network", str(tmp_path / "data/genesis.json")]
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "stranger"))
@@ -58,9 +62,11 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     for command in ("audit", "verify"):
         answer(f"{command} all --regenerate", 10, "VERIFIED", AUTHOR, TERMS, "holds no photograph")
         answer(f"{command} some --subset", 10, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
+    Path("all/notes.txt").write_text("my notes")
+    answer("verify all --regenerate", 10, "VERIFIED", "Not compared: ", *AS_OF)
     Path("plain/00000000.png").rename("plain/notes.bin")
     Path("plain/notes.bin").write_bytes(bytes(range(256)))
-    uncovered = ("Not checked: notes.bin", "Not exact", "Incomplete", "withdrawn")
+    uncovered = ("Not checked: notes.bin", "Not exact", "Incomplete", *AS_OF)
     answer("verify plain all/batch.fcproof --subset --regenerate", 10, "VERIFIED", AUTHOR, TERMS, *uncovered)
     assert run(["audit", "all", "--verbose", *network]) == 0
     assert "training data" in capsys.readouterr().out
@@ -70,6 +76,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     "options, start, part",
     [
         ("--no-submit", "PRODUCED: 2 images", "seed"),
+        ("--publish-labels --title T --wait 1", "PUBLISHED: 2 images", "link"),
         ("--private --wait 1", "REGISTERED: 2 images", "only exact hashes are public"),
     ],
 )
@@ -114,3 +121,74 @@ def test_a_link_names_all_parts_of_its_batch(capsys):
     assert len(output(capsys, "retract", link, "--reason", "x", *sign)["statements"]) == 2
     assert len(output(capsys, "reinstate", link, "--dry-run", "--key", "sam")["targets"]) == 2
     assert run(["outbox", "drop", link]) == 0
+
+
+def test_a_plain_folder_shows_the_terms_of_each_batch_of_one_model(answer, capsys):
+    Path("plain").mkdir()
+    models = set()
+    for number, details in enumerate(((("checkpoint_sha256", min(CELEBA_GENERATORS)),), ())):
+        folder = produced(Path(f"set-{number}"), 1, seed=number, generation=details)
+        answer(
+            f"submit --batch {folder} --key sam --wait 1",
+            10,
+            "PUBLISHED",
+            CELEBA_TERMS if details else "not stated",
+        )
+        models.add(output(capsys, *submit(folder))["stages"][1]["id"])
+        shutil.copy(folder / "images/00000000.png", f"plain/{number}.png")
+    assert len(models) == 1
+    answer(
+        "audit plain", 10, "VERIFIED", CELEBA_TERMS, "not stated", "did not prove that the images have none"
+    )
+
+
+def test_loose_images_of_several_batches_are_incomplete_and_tables_are_no_labels(answer, capsys):
+    Path("mixed").mkdir()
+    for start in (0, 5):
+        folder = images(Path(f"set-{start}"), 2, start=start)
+        answer(f"submit --batch {folder} --key sam --wait 1", 10, "PUBLISHED", "terms   not stated")
+        shutil.copy(min(folder.iterdir()), f"mixed/{start}.png")
+    Path("mixed/metadata.csv").write_text("file_name,age\n0.png,3\n5.png,4\nabsent.png,5\n")
+    parts = ("Incomplete: images are missing from 2 of the 2 batches", "Not compared: metadata.csv.")
+    answer("audit mixed", 10, "VERIFIED", "Not checked: the label age.", *parts)
+
+
+def test_the_receipt_says_that_the_node_stores_no_images(answer, monkeypatch):
+    thread = serve(monkeypatch)
+    try:
+        thread.node.blocks_after_submit = 1
+        command = f"submit --batch {images(Path('faces'), 1)} --key sam --wait 1"
+        assert "yet" not in answer(command, 10, "REGISTERED", "this node stores no images")
+    finally:
+        thread.__exit__(None, None, None)
+
+
+def test_no_step_leads_to_the_node_of_a_link(capsys, keeper, monkeypatch, silent):
+    foreign = f"{silent}/statement/{'cd' * 32}?network={'ab' * 32}"
+    for command in (["audit", foreign], ["erase", foreign, "--key", "sam"]):
+        assert "--api http" not in failure(capsys, *command)[1]
+    link = f"{keeper.url}/statement/{'cd' * 32}"
+    monkeypatch.setenv("FACECHAIN_API", silent)
+    for command in (["retract", link, "--reason", "x"], ["erase", link], ["view", "grant", link, "sam"]):
+        code, error = failure(capsys, *command, "--key", "sam")
+        assert (code, keeper.url in error) == (4, False), error
+
+
+def test_the_printed_commands_resume_and_fetch_from_the_named_node(capsys, keeper, monkeypatch, silent):
+    monkeypatch.setenv("FACECHAIN_API", silent)
+    folder = images(Path("faces"), 1)
+    for command in (
+        submit(folder),
+        ["produce", "--images", "faces", "--model", "m", "--out", "o", "--key", "sam"],
+    ):
+        assert run([*command, "--api", silent]) == 4
+        assert capsys.readouterr().err.endswith(
+            f", and then run `facechain submit --resume --api {silent}`\n"
+        )
+    output(capsys, "submit", "--resume", "--api", keeper.url, "--wait", "1")
+    for more in ([], ["--data-dir", "stranger"]):
+        assert run(["list", "--api", keeper.url, *more]) == 0
+        err = capsys.readouterr().err
+        assert "is not checked" in err
+        assert run(shlex.split(err.partition("check one: facechain")[2])) == 0
+        assert capsys.readouterr().out.startswith("FETCHED")

@@ -95,6 +95,20 @@ def test_a_viewer_sees_what_the_node_cannot_read(private: Private, capsys: Captu
     assert output(capsys, *private.shown(link))["images"] == 3, "the same again is no conflict"
 
 
+def test_one_grant_opens_all_parts(private: Private, tmp_path: Path, capsys: Capture) -> None:
+    folder = images(tmp_path / "two-sizes", 2, start=10)
+    (folder / "larger.png").write_bytes(make_picture(20, side=48).data)
+    receipt = output(capsys, *submit(folder, "--encrypt", "--wait", "1"))
+    first, second = receipt["batches"]
+    assert "no grant" in failure(capsys, *private.shown(receipt["link"]))[1]
+    output(capsys, "view", "grant", receipt["link"], "vera", "--key", "sam", "--wait", "1")
+    for subject in (receipt["link"], receipt["batch"], receipt["link"].replace(receipt["batch"], first)):
+        assert output(capsys, *private.shown(subject))["images"] == 3
+        assert contents(private.out) == contents(folder)
+    for part, count in ((first, 2), (second, 1)):
+        assert output(capsys, *private.shown(part, out=part))["images"] == count
+
+
 def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys: Capture) -> None:
     grant(capsys, private)
     file = sorted(private.images.iterdir())[1]

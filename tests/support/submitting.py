@@ -37,10 +37,12 @@ def images(folder: Path, count: int = 3, *, start: int = 0) -> Path:
     return folder
 
 
-def produced(path: Path, count: int = 4, *, seed: int = 3) -> Path:
+def produced(
+    path: Path, count: int = 4, *, seed: int = 3, generation: tuple[tuple[str, str], ...] = ()
+) -> Path:
     random = np.random.Generator(np.random.PCG64(seed))
     pixels = random.integers(0, 256, size=(count, 32, 32, 3), dtype=np.uint8)
-    return batch_of(path, pixels, model=bytes(32))
+    return batch_of(path, pixels, model=bytes(32), generation=generation)
 
 
 def rendered(path: Path, count: int = 4, generator: Path | None = None) -> Path:
@@ -63,7 +65,9 @@ def faces_of(generator: Path | None, count: int, *, first_way: bool = False) -> 
     return np.stack([image for _, image in renderer.render(range(count))])
 
 
-def batch_of(path: Path, pixels: Pixels, *, model: bytes) -> Path:
+def batch_of(
+    path: Path, pixels: Pixels, *, model: bytes, generation: tuple[tuple[str, str], ...] = ()
+) -> Path:
     stages = (
         StageRecord(label="dataset", stage_type=StageType.DATASET, name="faces"),
         StageRecord(
@@ -73,7 +77,13 @@ def batch_of(path: Path, pixels: Pixels, *, model: bytes) -> Path:
             inputs=("dataset",),
             artifact=model,
         ),
-        StageRecord(label="generation", stage_type=StageType.GENERATION, name="x", inputs=("training",)),
+        StageRecord(
+            label="generation",
+            stage_type=StageType.GENERATION,
+            name="x",
+            inputs=("training",),
+            details=generation,
+        ),
         StageRecord(label="clustering", stage_type=StageType.CLUSTERING, name="k", inputs=("generation",)),
     )
     return write_batch(

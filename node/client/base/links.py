@@ -49,13 +49,14 @@ def read_link(text: str) -> BatchLink:
 async def linked_batch_id(client: NodeApi, link: BatchLink) -> bytes:
     """Return the id of a link's batch, for a request to the node of `client`.
 
-    Raises UsageError if that node is on another network, where the same id would be another registration.
+    Raises UsageError if that node is on another network, where the same id would be another registration. The advice
+    does not name the link's node, which would then get the user's token.
     """
     found = (await client.status()).network_id
     if link.network is not None and link.network != found:
         raise UsageError(
             f"the link is for network {link.network.hex()}, but the node at {client.api} is on {found.hex()}",
-            advice=f"name a node of the link's network, as in --api {shlex.quote(without_credentials(link.node))}",
+            advice="name your own node on the link's network with --api",
         )
     return link.batch
 

@@ -277,6 +277,10 @@ class SubmissionReceipt:
     """Whether anyone can regenerate the images, so that fetching them needs no files on a node."""
     link: str | None = None
     """The address of the batch's page, which `fetch` and `audit` accept. None while a statement is missing."""
+    terms: str | None = None
+    """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
+    has_earlier_model: bool = False
+    """Whether the batch names a model that was already on the chain. An audit shows that model's terms."""
 
     @property
     def batch(self) -> bytes | None:

@@ -265,6 +265,8 @@ class BatchDelivery:
             publication="encrypted" if self.draft.sealed else self.draft.publication.value,
             can_regenerate=self.draft.can_regenerate,
             link=self._link,
+            terms=self.draft.terms,
+            has_earlier_model=self.draft.has_earlier_model,
         )
         return self.receipt
 

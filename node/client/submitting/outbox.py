@@ -29,7 +29,9 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.audit.model_terms import image_terms, model_terms
 from ....consensus.base.errors import DecodeError
+from ....consensus.enums_and_permissions import StageType
 from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.title import title_in
 from ....media.files.atomic_write import sync_folder, write_durably
@@ -134,6 +136,21 @@ class Draft:
     @property
     def title(self) -> str | None:
         return title_in(self._details(self.clustering))
+
+    @property
+    def has_earlier_model(self) -> bool:
+        """Whether the model's stage is not among `stages`, because it was already on the chain."""
+        return self.model is not None and all(stage.label != self.model for stage in self.stages)
+
+    @property
+    def terms(self) -> str | None:
+        """The images' terms of use, as an audit reads them. None if there are none, or if `has_earlier_model`."""
+        if self.has_earlier_model:
+            return None
+        model = next((stage for stage in self.stages if stage.label == self.model), None)
+        of_model = None if model is None else model_terms(model.artifact.hex(), dict(model.details))
+        generations = (stage.details for stage in self.stages if stage.stage_type is StageType.GENERATION)
+        return image_terms(of_model, dict(next(generations, ())))
 
     @property
     def can_regenerate(self) -> bool:
