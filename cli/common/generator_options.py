@@ -10,7 +10,7 @@ import click
 
 from .clustering_options import clustering_options as clustering_options  # noqa: PLC0414 - released under this path
 from .options import file_option, path_option
-from .output import emit, facts, plain, say
+from .output import emit, facts, plain, say, say_detail
 from .progress import progress_bar
 
 if TYPE_CHECKING:
@@ -122,7 +122,9 @@ def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> No
 
 def report_ingest_statistics(source: str, census: "IngestStatistics") -> None:
     """Report on stderr how many images of a data set were used, and how many were skipped and why."""
-    for line in census.lines():
+    summary, *remarks = census.lines()
+    (say if census.left_out else say_detail)(f"{source}: {summary}")
+    for line in remarks:
         say(f"{source}: {line}")
 
 
