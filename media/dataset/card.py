@@ -22,6 +22,7 @@ from ..files.atomic_write import write_file
 from ..marks.generator_model import VERSION_DETAIL, model_label
 from ..portraits.options import ATTRIBUTES
 from ..portraits.recipe import PORTRAITS_SHA256
+from ..system.install_hints import INSTALL_COMMAND
 from .built_in_models import VARIETIES, ModelFacts, batch_facts
 from .croissant import (
     NO_LICENSE,
@@ -45,7 +46,6 @@ INSTALL_STEPS: Final = (
     "Ask the data set's author or the node's operator for facechain's wheel or source folder. "
     "With Python 3.11 or newer, install that in a virtual environment:"
 )
-INSTALL_COMMAND: Final = "python -m pip install ./WHEEL_OR_FOLDER"
 LOAD_LINES: Final = (
     "import datasets",
     "",
