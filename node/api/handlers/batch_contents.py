@@ -17,6 +17,7 @@ from typing import Final
 from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch, verify_batch
 from ....consensus.audit.combine_registrations import Result, result_of
 from ....consensus.audit.judgement import TrustAnchors
+from ....consensus.block import EMPTY_BODY
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.statement import BatchHeader
 from ....consensus.withhold_or_erase_requests import FileState, Publication
@@ -71,6 +72,8 @@ class BatchContents:
     lacking: frozenset[bytes]
     """The hashes of the files that it must regenerate."""
     labels_file: bytes | None
+    tip: tuple[int, bytes]
+    """The height and the hash of the snapshot's newest block."""
 
     def table(self) -> Iterator[bytes]:
         """Yield the lines of the table. This blocks."""
@@ -111,18 +114,21 @@ class BatchContents:
                 raise _changed()
         if not each_image:
             return
+        has_news = _has_statements_after(snapshot, *self.tip)
         if self.labels_file is not None and not serves_labels(snapshot, parts, header):
             raise _changed()
         for part in self.batch.parts:
             sent = set(_remaining_files(part)) - self.left_out
-            if not sent:
+            if hidden_by_operator(context, sent):
+                raise _changed()
+            if not (sent and has_news):
                 continue
             if not (part.withdrawn | part.erased).issuperset(
                 withdrawals_view(snapshot, part.id)["withdrawn"]
             ):
                 raise _changed()
             states = (snapshot.files.state(snapshot.chain, digest) for digest in sent)
-            if any(state is not FileState.PUBLISHED for state in states) or hidden_by_operator(context, sent):
+            if any(state is not FileState.PUBLISHED for state in states):
                 raise _changed()
 
     def _labels(self) -> PublishedLabels | None:
@@ -177,10 +183,12 @@ async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
     """
-    batch, withheld, has_labels = await context.reader.view(
-        lambda snapshot: _read(snapshot, context, batch_id)
+    (batch, withheld, has_labels), tip = await context.reader.view(
+        lambda snapshot: (_read(snapshot, context, batch_id), (snapshot.height, snapshot.tip.hash))
     )
-    return await context.reader.transfer(lambda: _find_files(context, batch, withheld, has_labels=has_labels))
+    return await context.reader.transfer(
+        lambda: _find_files(context, batch, withheld, has_labels=has_labels, tip=tip)
+    )
 
 
 def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
@@ -228,7 +236,12 @@ def _read(
 
 
 def _find_files(
-    context: ApiContext, batch: RegisteredBatch, withheld: set[bytes], *, has_labels: bool
+    context: ApiContext,
+    batch: RegisteredBatch,
+    withheld: set[bytes],
+    *,
+    has_labels: bool,
+    tip: tuple[int, bytes],
 ) -> BatchContents:
     objects = context.objects
     if objects is None:
@@ -256,7 +269,16 @@ def _find_files(
         left_out=frozenset(left_out),
         lacking=frozenset(lacking),
         labels_file=None if recorded is None else objects.get_labels(batch.parts[0].id, recorded.digest),
+        tip=tip,
     )
+
+
+def _has_statements_after(snapshot: ChainSnapshot, height: int, block_hash: bytes) -> bool:
+    """Return False if the chain has only grown by empty blocks since it ended with this block."""
+    if snapshot.chain.block_hash(height) != block_hash:
+        return True
+    later, empty = range(height + 1, snapshot.height + 1), EMPTY_BODY.root()
+    return any(snapshot.header_at(at).header.body_root != empty for at in later)
 
 
 def _remaining_files(part: BatchPart) -> list[bytes]:
