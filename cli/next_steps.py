@@ -78,7 +78,10 @@ class _Situation:
             return f"to send it, {resume}"
         if "--resume" in self.arguments or re.search("`facechain (submit|produce) |command again", step):
             return step
-        if "`export" in step:  # that leads to another data directory, whose outbox lacks the batch
+        if step.startswith("delete "):  # nothing is left to resume
+            return step
+        # After these steps, the address or the data directory is another one.
+        if "`export" in step or ("address" in step and step != START_THE_NODE):
             return f"{step}, and then repeat your command"
         return f"{step}, and then {resume}"
 

@@ -35,6 +35,5 @@ def generate_folder(
     terms = ImageTerms.of(stages)
     write_stages(out, stages)
     record_hashes(out, has_table=renderer.portraits is not None)
-    if terms is not None:
-        write_terms(out, terms)
+    write_terms(out, terms)
     return written, terms

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 import os
 import re
 from collections.abc import Mapping
@@ -35,6 +36,8 @@ from .image_terms import ImageTerms, is_own_text
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 HASHES_FIELD: Final = "written_sha256"
+
+_log = logging.getLogger(__name__)
 
 _IMAGE_NAME: Final = re.compile(r"([0-9]{8}|[1-9][0-9]{8,})\.png")
 _DAMAGE: Final = (OSError, ProducerError, ValueError, LookupError, TypeError, AttributeError, RecursionError)
@@ -98,9 +101,13 @@ def own_leftovers(out: Path, *, has_table: bool) -> list[Path]:
     return [out / name for name in leftovers]
 
 
-def write_terms(out: Path, terms: ImageTerms) -> None:
-    """Write the images' terms and credit beside them, unless the user has put a file of that name there."""
-    if not os.path.lexists(out / TERMS_FILE):
+def write_terms(out: Path, terms: ImageTerms | None) -> None:
+    """Write the images' terms and credit beside them. A file of that name that is not known as ours gets a warning."""
+    if os.path.lexists(out / TERMS_FILE):
+        _log.warning(
+            "%s was not replaced, so check that it states the terms of these images", out / TERMS_FILE
+        )
+    elif terms is not None:
         write_file(out / TERMS_FILE, terms.text().encode())
 
 

@@ -307,14 +307,8 @@ async def save_images(
     are numbered consecutively.
     """
     network_id = trusted or (await client.status()).network_id
-    list_parts = whole_batch_parts if is_whole_batch else registered_parts
-    if isinstance(subject, bytes) and (ids := await list_parts(client, subject)):
-        parts = await _find_parts(client, subject, ids, network_id)
-        wanted = [(part, range(len(part.payload.records))) for part in parts]
-        saved = SavedImages(batch=subject, folder=folder)
-    else:
-        wanted = [await _resolve_subject(client, subject, network_id)]
-        saved = SavedImages(batch=wanted[0][0].id, folder=folder)
+    named, wanted = await _wanted_images(client, subject, network_id, is_whole_batch=is_whole_batch)
+    saved = SavedImages(batch=named, folder=folder)
     key = await _content_key(client, wanted[0][0], opener, network_id)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     first = 0
@@ -323,6 +317,26 @@ async def save_images(
             await _save(replace(image, number=first + image.number), saved)
         first += len(numbers)
     return saved
+
+
+async def _wanted_images(
+    client: NodeApi, subject: Path | bytes, network_id: bytes, *, is_whole_batch: bool
+) -> tuple[bytes, list[tuple[PrivateBatch, range]]]:
+    """Return the id of the batch that `subject` names, and each part with the positions of its wanted images.
+
+    The node's list of parts is asked last where possible, since a node has none while it builds its index.
+    """
+    ids = await whole_batch_parts(client, subject) if is_whole_batch and isinstance(subject, bytes) else ()
+    if isinstance(subject, Path) or not ids:
+        try:
+            batch, numbers = await _resolve_subject(client, subject, network_id)
+        except NotFoundError:
+            if isinstance(subject, Path) or not (ids := await registered_parts(client, subject)):
+                raise
+        else:
+            return batch.id, [(batch, numbers)]
+    parts = await _find_parts(client, subject, ids, network_id)
+    return subject, [(part, range(len(part.payload.records))) for part in parts]
 
 
 async def _save(image: DecryptedImage, saved: SavedImages) -> None:
@@ -368,9 +382,12 @@ async def _content_key(
         return opener
     if isinstance(opener, LedgerKey):
         return await authors_key(client, batch.id, opener, network_id)
+    try:
+        return await granted_key(client, batch.id, opener, network_id)
+    except (NotFoundError, RefusedError) as error:
+        errors = [error]
     parts = await all_parts(client, batch.id) if batch.header.part_count > 1 else ()
-    errors: list[NotFoundError | RefusedError] = []
-    for part in dict.fromkeys((batch.id, *parts)):
+    for part in (other for other in parts if other != batch.id):
         try:
             return await granted_key(client, part, opener, network_id)
         except (NotFoundError, RefusedError) as error:
@@ -418,8 +435,11 @@ async def draft_grant(
             f"key {viewer.hex()} does not have the role viewer", advice="ask the administrators to grant it"
         )
     network_id = trusted or (await client.status()).network_id
-    if ids := await registered_parts(client, batch):
-        batch = (await _find_parts(client, batch, ids, network_id))[0].id
+    try:
+        await client.statement_bytes(batch)
+    except NotFoundError:
+        if ids := await registered_parts(client, batch):
+            batch = (await _find_parts(client, batch, ids, network_id))[0].id
     secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
     about = view_keys.KeyWrapContext(network_id=network_id, batch=batch, viewer=viewer)
     try:

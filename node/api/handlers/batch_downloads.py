@@ -194,10 +194,10 @@ async def _checked_steps(
     context: ApiContext, pieces: Iterator[bytes], contents: BatchContents | None
 ) -> AsyncGenerator[bytes]:
     """Yield a file in steps, at least one. Raise `ApiProblem` once the node would no longer send `contents`."""
-    due = time.monotonic() + CHECK_SECONDS
+    due = time.monotonic()  # preparing a large download takes long enough for a withdrawal
     while taken := await context.reader.transfer(lambda: _next_step(pieces)):
         is_end = taken[-1] == END_OF_IMAGES
-        if contents is not None and (is_end or time.monotonic() > due):
+        if contents is not None and (is_end or time.monotonic() >= due):
             await context.reader.view(
                 partial(contents.check_still_served, context=context, each_image=is_end)
             )

@@ -54,7 +54,7 @@ def test_terms_and_credit_are_printed_and_written(capsys):
         assert "Kimmo Kärkkäinen and Jungseock Joo" in text
 
 
-def test_terms_that_the_user_has_edited_are_kept(capsys):
+def test_terms_that_the_user_has_edited_are_kept_with_a_warning(capsys, caplog):
     output(capsys, *COMMAND)
     edited = TERMS.read_bytes().replace(b"Joo 2021)\n", b"Joo 2021); also credit ACME\n")
     assert b"ACME" in edited
@@ -62,6 +62,7 @@ def test_terms_that_the_user_has_edited_are_kept(capsys):
     for _ in range(2):
         output(capsys, *COMMAND)
     assert TERMS.read_bytes() == edited
+    assert caplog.text.count("LICENSE-IMAGES.md was not replaced") == 2
 
 
 def test_the_terms_of_earlier_images_do_not_stay_beside_those_of_another_generator(capsys):
