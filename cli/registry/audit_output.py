@@ -23,7 +23,6 @@ from ..output_formatting.bulk_audit_lines import (
     summary_line,
     text_line,
 )
-from ..output_formatting.verified_files import VerifiedFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -73,6 +72,8 @@ class AuditOutput(AuditListener):
         exact: bool = False,
         verbose: bool = False,
     ) -> None:
+        from ..output_formatting.verified_files import VerifiedFiles
+
         """With `regenerate`, a saved result counts only if its image was generated again. `exact` is --exact."""
         super().__init__()
         self.file = file

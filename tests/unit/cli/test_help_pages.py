@@ -78,6 +78,7 @@ def test_the_first_screen_has_the_main_commands(arguments, capsys, monkeypatch) 
 
 def test_the_short_help_of_produce_says_how_to_choose_people(capsys, monkeypatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
+    monkeypatch.setattr(load(COMMANDS["produce"]), "_help_option", None)
     assert run(["produce", "-h"]) == 0
     assert {"--with", "--per-person", "--variety"} <= set(
         re.findall(r"(?m)^  (--\S+)", capsys.readouterr().out)
