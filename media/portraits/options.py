@@ -31,7 +31,7 @@ SAMPLINGS: Final = {
     "low": "facechain-portrait-sampling-low-1",
     "normal": SAMPLING,
     "high": "facechain-portrait-sampling-high-1",
-    "studio": "facechain-portrait-sampling-studio-1",
+    "studio": "facechain-portrait-sampling-studio-2",
 }
 """For each variety, the name of the rules that lead from a seed to the generator's input. A stage records it."""
 MAX_PER_PERSON: Final = 1_000

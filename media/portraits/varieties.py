@@ -9,12 +9,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from . import studio_tables
+
 UNIT: Final = 16
 """All numbers of a `Variety` are sixteenths, so that a code can be computed in integers."""
 PART_SIZES: Final = (56, 40, 6, 20)
 """How many numbers of a code are identity, outlines (hairline, eyelids and mouth), placement and surroundings."""
-IDENTITY_SIZES: Final = (2, 22, 32)
-"""The sizes of three parts of the identity, whose numbers change a face less and less."""
+IDENTITY_SIZES: Final = (1,) * 24 + (32,)
+"""The sizes of the parts of the identity that have a limit of their own. The last numbers change a face least."""
 MAX_JITTER: Final = 7
 """How many sixteenths an attribute may move. Below one half, the requested value stays the nearest."""
 
@@ -33,7 +35,7 @@ class Variety:
     """The numbers that replace those of `options.ATTRIBUTES`."""
     jitter: Mapping[str, int] = field(default_factory=dict)
     """The weight of the image's number in an attribute."""
-    identity_limits: Mapping[str, tuple[int, int, int]] = field(default_factory=dict)
+    identity_limits: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     """For each skin tone, the largest size of a number in each part of `IDENTITY_SIZES`, before any shift."""
     label_shifts: Mapping[tuple[str, str], Mapping[int, int]] = field(default_factory=dict)
     """What is added to single columns if an attribute has a certain value."""
@@ -42,37 +44,20 @@ class Variety:
 VARIETIES: Final = {
     "studio": Variety(
         # Most numbers of the identity reach their limit. So nobody is extreme, which causes flaws, and nobody is near
-        # the average face, which matches many strangers. The last ones add more flaws than difference.
-        person=(40, 2, 0, 0),
-        image=(0, 0, 4, 5),
-        identity_limits={
-            "dark": (16, 26, 8),
-            "medium-dark": (16, 21, 8),
-            "medium": (16, 20, 8),
-            "medium-light": (16, 20, 8),
-            "light": (16, 20, 8),
-        },
-        # These open the eyes, which the generator otherwise tends to smear.
-        shifts={57: -2, 60: -3, 65: 12, 66: -12, 67: 14, 68: -14, 69: 3, 72: -12, 75: 12, 77: 10, 87: 10},
+        # the average face, which matches many strangers.
+        person=(40, 0, 0, 0),
+        # With lower weights, two images of one person could be duplicates, and a batch would drop that person.
+        image=(0, 2, 4, 5),
+        identity_limits=studio_tables.IDENTITY_LIMITS,
+        shifts=studio_tables.SHIFTS,
+        label_shifts=studio_tables.LABEL_SHIFTS,
         values={
-            "age": {"0-2": 6, "50-69": 77, "70+": 88},
+            # The shifts make adults look younger, which higher numbers partly undo.
+            "age": {"0-2": 6, "30-49": 67, "50-69": 83, "70+": 100},
             # A low number mostly dims the light, so the dark tones get high ones.
-            "skin": {"dark": 20, "medium-dark": 30, "medium": 41, "medium-light": 51, "light": 58},
+            "skin": {"dark": 23, "medium-dark": 30, "medium": 41, "medium-light": 52, "light": 61},
             "yaw": {"left": -5, "right": 5},
-            "smile": {"yes": 15},
-            "glasses": {"yes": 19},
-        },
-        label_shifts={
-            # Column 1 darkens the skin itself, and columns 56 and 58 add highlights.
-            ("skin", "dark"): {1: -22, 56: 13, 58: 6},
-            ("skin", "medium-dark"): {1: -10, 56: 10, 58: 5},
-            ("skin", "medium"): {1: -2, 56: 6, 58: 3},
-            ("skin", "medium-light"): {1: 3, 56: 2, 58: 1},
-            ("skin", "light"): {1: 5},
-            # A mouth that is half open has garbled teeth, so these close it or open it fully.
-            ("smile", "no"): {56: 3, 60: -5, 61: 40, 67: 8, 71: 14, 74: -6},
-            ("smile", "yes"): {61: -14, 64: -10, 66: -4, 68: -6, 74: 6, 96: 8},
-            ("glasses", "yes"): {56: -6},
+            "smile": {"yes": 14},
         },
     ),
     # The generator draws typical faces best. The shifted outlines open the eyes, which it otherwise tends to smear.

@@ -1,7 +1,11 @@
 """Compares adults of the varieties `studio` and `low` in each skin tone: their light, and how often strangers match.
 
 It also counts the faces that SCRFD finds with and without a border, and writes shuffled sheets on which flaws can be
-counted without knowing the variety.
+counted without knowing the variety. A vision model gets the sheets as they are, without key.json, and this task:
+
+    List each face with a flaw that shows at a glance: garbled or mismatched eyes, garbled teeth or lips, broken
+    glasses, blotchy skin, or a distorted shape. Low resolution and a smeared background are no flaws. Judge each face
+    by itself: a sheet may have none, or many.
 
 Run: make bench BENCH=studio ARGS="--recognizer mobilefacenet.onnx --scrfd scrfd.onnx --sheets FOLDER"
 """
@@ -24,7 +28,7 @@ VARIETIES = ("low", "studio")
 LOW_MATCH_RATE = 0.042
 """The share of strangers of `low` who match where 0.1% of FairFace's do. It sets the threshold without real faces."""
 SCRFD_SIDE, SCRFD_SCORE, SCRFD_FACES = 640, 0.7, 100
-SHEET_SIDE, SHEET_FACES = 5, 100
+SHEET_SIDE, SHEET_FACES = 5, 300
 
 
 def parse():
@@ -39,7 +43,7 @@ def parse():
         help="a folder for the shuffled sheets, and for key.json, which names the varieties",
     )
     add("--faces", type=int, default=400, help="faces of each tone and variety [default: 400]")
-    add("--seed", default="report")
+    add("--seed", default="model card")
     return parser.parse_args()
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from facechain.consensus.base.hashing import tagged_hash
 from facechain.consensus.latent_vectors import latent_integers
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.options import PortraitOptions
 from facechain.media.regeneration import load_portraits
 from support.vectors import load
 
@@ -56,12 +58,9 @@ def labels_of(seed, index, details):
 
 
 def adjust_for_studio(x, labels):
-    first, middle_start, last, last_start, dark, medium_dark, other = numbers(
-        re.search(r"L is (.+?) It then adds", SECTION, re.DOTALL)[1].replace("medium-dark", "")
-    )
-    middle = {"dark": dark, "medium-dark": medium_dark}.get(labels["skin"], other)
+    limits = numbers(re.search(rf"^\|[^|\n]*`{labels['skin']}`(.+)", SECTION, re.MULTILINE)[1])
     for k in range(56):
-        limit = 4096 * (first if k < middle_start else middle if k < last_start else last)
+        limit = 4096 * limits[min(k, 24)]
         x[k] = max(-limit, min(limit, x[k]))
     for label in ("any", *(f"`{name}={value}`" for name, value in labels.items())):
         for row in re.findall(rf"^\| {re.escape(label)} \|(.+)", SECTION, re.MULTILINE):
@@ -96,3 +95,13 @@ def test_the_page_gives_the_labels_the_input_and_the_pixel_hash(case):
     levels = np.rint((planes + np.float32(1)) * np.float32(127.5)).clip(0, 255).astype(np.uint8)
     pixels = (128).to_bytes(4) * 2 + levels.transpose(1, 2, 0).tobytes()
     assert tagged_hash("facechain/pixels/v1", pixels).hex() == case["pixel_hash"]
+
+
+@pytest.mark.parametrize("sampling", VARIETIES)
+def test_the_page_gives_the_input_for_every_age_sex_and_skin_tone(sampling):
+    """The vectors are too few to reach every number of the page's tables."""
+    seed, details = bytes(32), {"sampling": sampling, "per_person": "1"}
+    codes, _ = portrait_codes(seed, range(140), PortraitOptions.from_details(details))
+    for index, code in enumerate(codes):
+        expected = input_of(seed, index, labels_of(seed, index, details), VARIETIES.index(sampling))
+        assert (code * 65536).tolist() == expected

@@ -10,6 +10,7 @@ from torch.utils.data import DataLoader
 
 from facechain.cli.main import run
 from facechain.gan import Portraits
+from facechain.gan.data.generated_duplicates import DuplicateFinder
 from facechain.gan.errors import ConfigError
 from facechain.media.portraits.options import ATTRIBUTES
 from support.portrait_light import face_levels
@@ -79,3 +80,11 @@ def test_studio_lights_every_skin_tone_and_keeps_the_tones_apart():
     assert highlights.min() >= 135
     assert medians[0] <= 90
     assert np.diff(medians).min() >= 10
+
+
+def test_studio_images_of_one_person_with_equal_labels_are_no_duplicates():
+    """A batch drops a person who has a duplicate. Young, dark faces differ by the fewest levels."""
+    labels = ["age=20-29", "skin=dark", "yaw=front", "smile=no", "glasses=no"]
+    portraits = Portraits("one", count=48, per_person=48, variety="studio", restrictions=labels)
+    images = np.stack([image for image, _ in portraits])
+    assert DuplicateFinder(images.__getitem__).add(images).all()
