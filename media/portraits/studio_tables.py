@@ -1,6 +1,6 @@
 """Holds the limits and shifts of the variety `studio`, in sixteenths. `varieties.Variety` says how they apply.
 
-Most were fitted together, so a single one has no meaning. The generator's model card describes the fit.
+Most were fitted together, so few have a meaning of their own. The generator's model card describes the fit.
 Registered images depend on these numbers, so other numbers need another name in `options.SAMPLINGS`.
 """
 
@@ -8,19 +8,17 @@ from __future__ import annotations
 
 from typing import Final
 
-# A column has a low limit if it adds more flaws than difference. Dark faces need higher limits to match as rarely.
+# A column has a low limit if it causes flaws and does little to distinguish people. Dark faces match more strangers,
+# so most of their limits are higher.
 _DARK: Final = (
-    21, 16, 22, 21, 14, 34, 26, 32, 30, 27, 17, 14, 29, 31, 25, 32, 29, 20, 21, 29, 20, 12, 12, 16, 5,
-)  # fmt: skip
-_MEDIUM_DARK: Final = (
-    21, 16, 19, 18, 12, 29, 22, 28, 25, 23, 14, 12, 24, 26, 21, 28, 24, 16, 18, 24, 16, 10, 10, 13, 4,
+    16, 13, 19, 18, 12, 30, 23, 28, 26, 24, 15, 12, 25, 27, 22, 28, 25, 17, 18, 25, 17, 10, 10, 14, 4,
 )  # fmt: skip
 _OTHER: Final = (
     21, 16, 17, 16, 11, 26, 20, 25, 23, 21, 13, 11, 22, 24, 19, 25, 22, 15, 16, 22, 15, 9, 9, 12, 4,
 )  # fmt: skip
 IDENTITY_LIMITS: Final = {
     "dark": _DARK,
-    "medium-dark": _MEDIUM_DARK,
+    "medium-dark": _OTHER,
     "medium": _OTHER,
     "medium-light": _OTHER,
     "light": _OTHER,
@@ -46,7 +44,7 @@ LABEL_SHIFTS: Final = {
     ("sex", "male"): {62: -13, 67: 6, 70: -2, 90: 8, 111: -5, 112: -3, 118: -5, 119: 12},
     # Column 1 darkens the skin itself.
     ("skin", "dark"): {
-        1: -22, 56: 4, 57: 5, 59: 13, 67: 8, 68: -4, 73: -3, 74: 9, 75: 7, 79: -8,
+        1: -19, 56: 4, 57: 5, 59: 13, 67: 8, 68: -4, 73: -3, 74: 9, 75: 7, 79: -8,
         83: -11, 86: -11, 88: 11, 104: -12, 114: 9, 119: 8,
     },
     ("skin", "medium-dark"): {1: -10},

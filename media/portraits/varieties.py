@@ -16,7 +16,7 @@ UNIT: Final = 16
 PART_SIZES: Final = (56, 40, 6, 20)
 """How many numbers of a code are identity, outlines (hairline, eyelids and mouth), placement and surroundings."""
 IDENTITY_SIZES: Final = (1,) * 24 + (32,)
-"""The sizes of the parts of the identity that have a limit of their own. The last numbers change a face least."""
+"""The first 24 numbers of the identity each have a limit. The last 32 change a face least, and share one."""
 MAX_JITTER: Final = 7
 """How many sixteenths an attribute may move. Below one half, the requested value stays the nearest."""
 

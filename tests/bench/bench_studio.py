@@ -43,7 +43,7 @@ def parse():
         help="a folder for the shuffled sheets, and for key.json, which names the varieties",
     )
     add("--faces", type=int, default=400, help="faces of each tone and variety [default: 400]")
-    add("--seed", default="model card")
+    add("--seed", default="studio-2")
     return parser.parse_args()
 
 
@@ -115,6 +115,8 @@ def main():
     for (variety, tone), images in faces.items():
         highlights, median = face_levels(images)
         print(f"{variety:<7}{tone:<13} highlights {highlights:.0f}, median {median:.0f}", flush=True)
+    highlights, _ = face_levels(adults(options.seed, options.faces, "studio", "skin=dark", "smile=no"))
+    print(f"studio dark          highlights {highlights:.0f} without a smile")
     if options.recognizer:
         print_matches(faces, options)
     if options.scrfd:

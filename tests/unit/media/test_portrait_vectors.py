@@ -58,9 +58,10 @@ def labels_of(seed, index, details):
 
 
 def adjust_for_studio(x, labels):
-    limits = numbers(re.search(rf"^\|[^|\n]*`{labels['skin']}`(.+)", SECTION, re.MULTILINE)[1])
+    *limits, shared = numbers(re.search(rf"^\|[^|\n]*`{labels['skin']}`(.+)", SECTION, re.MULTILINE)[1])
+    assert f"| L_0 to L_{len(limits) - 1} | L_{len(limits)} to L_55 |" in SECTION
     for k in range(56):
-        limit = 4096 * limits[min(k, 24)]
+        limit = 4096 * (limits[k] if k < len(limits) else shared)
         x[k] = max(-limit, min(limit, x[k]))
     for label in ("any", *(f"`{name}={value}`" for name, value in labels.items())):
         for row in re.findall(rf"^\| {re.escape(label)} \|(.+)", SECTION, re.MULTILINE):

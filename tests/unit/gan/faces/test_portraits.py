@@ -10,7 +10,7 @@ from torch.utils.data import DataLoader
 
 from facechain.cli.main import run
 from facechain.gan import Portraits
-from facechain.gan.data.generated_duplicates import DuplicateFinder
+from facechain.gan.data.generated_duplicates import unique_images
 from facechain.gan.errors import ConfigError
 from facechain.media.portraits.options import ATTRIBUTES
 from support.portrait_light import face_levels
@@ -82,9 +82,17 @@ def test_studio_lights_every_skin_tone_and_keeps_the_tones_apart():
     assert np.diff(medians).min() >= 10
 
 
-def test_studio_images_of_one_person_with_equal_labels_are_no_duplicates():
-    """A batch drops a person who has a duplicate. Young, dark faces differ by the fewest levels."""
+def test_studio_dark_faces_have_highlights_without_teeth():
+    portraits = Portraits(
+        "dark", count=64, variety="studio", restrictions=["age=adult", "skin=dark", "smile=no"]
+    )
+    highlights, _ = face_levels([image for image, _ in portraits])
+    assert highlights >= 135
+
+
+def test_studio_images_of_one_person_with_equal_labels_are_not_duplicates():
+    """A batch drops a person who has a duplicate. Young, dark faces have the smallest pixel differences."""
     labels = ["age=20-29", "skin=dark", "yaw=front", "smile=no", "glasses=no"]
-    portraits = Portraits("one", count=48, per_person=48, variety="studio", restrictions=labels)
+    portraits = Portraits("one", count=96, per_person=48, variety="studio", restrictions=labels)
     images = np.stack([image for image, _ in portraits])
-    assert DuplicateFinder(images.__getitem__).add(images).all()
+    assert unique_images(images).all()
