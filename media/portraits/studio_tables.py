@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-# A column has a low limit if it causes flaws and does little to distinguish people. Dark faces match more strangers,
-# so most of their limits are higher.
+# A column has a low limit if it causes flaws and does little to distinguish people. Recognisers confuse dark faces
+# more often, so most of their limits are higher.
 _DARK: Final = (
     16, 13, 19, 18, 12, 30, 23, 28, 26, 24, 15, 12, 25, 27, 22, 28, 25, 17, 18, 25, 17, 10, 10, 14, 4,
 )  # fmt: skip

@@ -46,7 +46,7 @@ VARIETIES: Final = {
         # Most numbers of the identity reach their limit. So nobody is extreme, which causes flaws, and nobody is near
         # the average face, which matches many strangers.
         person=(40, 0, 0, 0),
-        # With lower weights, two images of one person could be duplicates, and a batch would drop that person.
+        # With lower weights, two images of one person would often be duplicates, for which a batch drops the person.
         image=(0, 2, 4, 5),
         identity_limits=studio_tables.IDENTITY_LIMITS,
         shifts=studio_tables.SHIFTS,
