@@ -23,6 +23,7 @@ from ..system.file_access import (
     sync_path,
     write_unnamed,
 )
+from .synced import make_folders
 from .temporary import is_temporary, remove_abandoned, temporary_file, temporary_folder
 
 __all__ = ("Durability", "staged", "sync_folder", "write_atomically", "write_file")
@@ -32,7 +33,7 @@ class Durability(IntEnum):
     """How much of a write is guaranteed to survive a power cut."""
 
     NONE = 0
-    """Nothing is synced. For caches, and for files that are verified when they are read."""
+    """Nothing is synced. For caches, and for files that the module `synced` then syncs as a group."""
     CONTENT = 1
     """The content is synced: after a power cut the path has either the old file or the complete new one."""
     NAME = 2
@@ -41,19 +42,20 @@ class Durability(IntEnum):
 
 def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
     """Call `write` on a temporary path, sync the file, and rename it to `path`. Missing folders are created."""
-    path.parent.mkdir(parents=True, exist_ok=True)
+    make_folders(path.parent)
     with staged(path) as temporary:
         write(temporary)
 
 
 @contextmanager
 def staged(path: Path) -> Iterator[Path]:
-    """Yield a temporary path to write to. If the `with` block succeeds, that file is synced and renamed to `path`."""
+    """Yield a temporary path to write to. If the `with` block succeeds, that file becomes `path` and is on disk."""
     with _errors_naming(path), temporary_folder(path.parent) as folder:
         temporary = folder / path.name
         yield temporary
         sync_path(temporary)
         temporary.replace(path)
+    sync_folder(path.parent)
 
 
 def write_file(
@@ -61,7 +63,7 @@ def write_file(
     content: bytes,
     *,
     mode: int = 0o666,
-    durability: Durability = Durability.CONTENT,
+    durability: Durability = Durability.NAME,
     replace: bool = True,
     modified_s: int | None = None,
 ) -> None:
@@ -117,5 +119,5 @@ def _errors_naming(path: Path) -> Iterator[None]:
 
 def write_durably(path: Path, content: bytes) -> None:
     """Write an owner-only file atomically and sync it, creating its folder if needed."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folders(path.parent, mode=0o700)
     write_file(path, content, mode=0o600, durability=Durability.NAME)

@@ -4,6 +4,7 @@ Windows differs most: it translates line ends unless a file is opened as binary,
 rename or remove an open file, and forbids some characters in names.
 """
 
+import errno
 import os
 import re
 from collections.abc import Callable
@@ -11,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from .platforms import IS_POSIX, UnsupportedSystemError
+from .platforms import IS_LINUX, IS_POSIX, UnsupportedSystemError
 
 ONLY_FOLDER: Final[int] = getattr(os, "O_DIRECTORY", 0)
 """The flag for `open_descriptor` that refuses anything but a folder."""
@@ -20,6 +21,7 @@ NO_LINK_OR_WAIT: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONB
 
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _UNNAMED: Final[int] = getattr(os, "O_TMPFILE", 0)
+_SYNC_UNAVAILABLE: Final = {errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOSYS, errno.ENOTSUP}
 _INVALID_ON_WINDOWS: Final = r'(?i)[\x00-\x1f<>:"|?*\\]|[. ]\Z|\A(?=(CON|PRN|AUX|NUL|COM\d|LPT\d) *(\.|\Z)).'
 
 
@@ -40,20 +42,51 @@ def sync_descriptor(descriptor: int) -> None:
     os.fsync(descriptor)
 
 
-def sync_path(path: Path) -> None:
-    """Write a closed file to the disk, so that it survives a power cut."""
+def sync_path(path: Path, *, flush_drive: bool = True) -> None:
+    """Write a closed file to the disk, so that it survives a power cut.
+
+    Without `flush_drive`, macOS may keep it in the drive's cache until the next `sync_folder`, which is much faster.
+    """
     with path.open("rb" if IS_POSIX else "rb+") as file:  # Windows syncs only what is open for writing
-        sync_descriptor(file.fileno())
+        (sync_descriptor if flush_drive else os.fsync)(file.fileno())
 
 
 def sync_folder(folder: Path) -> None:
-    """Make new names and renames in a folder durable. Windows has no call for this, so there it does nothing."""
+    """Make new names and renames in a folder durable.
+
+    Nothing is done where that is impossible: on Windows, on some network shares, and in a folder that this user may
+    write but not read.
+    """
     if IS_POSIX:
-        descriptor = os.open(folder, os.O_RDONLY | ONLY_FOLDER)
+        _sync_open_folder(folder, sync_descriptor)
+
+
+def sync_file_system(folder: Path | str) -> bool:
+    """Write all changed files of a folder's file system to the disk. Return False if this system cannot do that."""
+    return IS_LINUX and _sync_open_folder(folder, _syncfs)
+
+
+def _sync_open_folder(folder: Path | str, sync: Callable[[int], None]) -> bool:
+    try:
+        descriptor = open_descriptor(folder, os.O_RDONLY | ONLY_FOLDER)
         try:
-            sync_descriptor(descriptor)
+            sync(descriptor)
         finally:
             os.close(descriptor)
+    except OSError as error:
+        if error.errno in _SYNC_UNAVAILABLE:
+            return False
+        raise OSError(error.errno, error.strerror, str(folder)) from error
+    return True
+
+
+def _syncfs(descriptor: int) -> None:
+    """Call syncfs(2), which Python lacks. It reports failed writes since Linux 5.8."""
+    import ctypes
+
+    if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
 
 
 def sync_everything() -> None:
