@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from .file_access import NO_LINK_OR_WAIT
+from .new_file_owner import creator_uid
 from .platforms import IS_POSIX, UnsupportedSystemError
 
 RETRY_SECONDS: Final = 0.05
@@ -114,7 +115,7 @@ def taking_abandoned(path: str) -> Iterator[None]:
         return
     descriptor = os.open(path, os.O_WRONLY | NO_LINK_OR_WAIT)
     try:
-        if os.fstat(descriptor).st_uid != os.geteuid():
+        if os.fstat(descriptor).st_uid not in {os.geteuid(), creator_uid(str(file.parent))}:
             raise PermissionError(errno.EPERM, "belongs to another user", path)
         lock(descriptor, wait=False)
         yield

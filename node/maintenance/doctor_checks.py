@@ -38,7 +38,8 @@ from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
 from ..settings.config import NodeConfig
 from ..settings.genesis_file import MISSING_GENESIS_ADVICE, read_genesis
 from ..settings.network_filesystem_warning import SHARE_ADVICE, share_type
-from ..settings.run_as_data_dir_owner import owner_of, unusable_by
+from ..settings.run_as_data_dir_owner import owner_of, places_to_give, unusable_by
+from ..settings.shipped_units import SERVICE_DATA_DIR
 from ..settings.signing_certificates import (
     certificate_files,
     has_certificate,
@@ -63,8 +64,6 @@ FREE_INODES_MIN: Final = 50_000
 CHECKPOINT_LAG_BLOCKS: Final = 256
 """Beside a node that reports no overdue registrations, `doctor` warns of a checkpoint that is more blocks old."""
 CONNECT_SECONDS: Final = 3.0
-SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
-"""The data directory of the systemd unit in `docker/facechain.service`."""
 _NEEDED: Final = frozenset(
     {"store", "objects", "tokens", "node.log", "genesis.json", "config.toml"}
     | {"node-key.pem", "p2p-tls.pem", "api-token", "admin-token"}
@@ -153,7 +152,9 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
     root, owner = config.data_dir, owner_of(config.data_dir)
     if owner is None:
         return
-    if names := sorted(str(path.relative_to(root)) for path in unusable_by(owner, root)):
+    if paths := list(unusable_by(owner, root)):
+        names = sorted(str(path.relative_to(root)) for path in paths)
+        places = shlex.join(map(str, places_to_give(owner, root, paths)))
         is_needed = any(name.partition("/")[0] in _NEEDED for name in names)
         runs_as_root = (
             f"store/{LOCK_NAME}" in names and is_root() and process_using_store(config.layout.store)
@@ -161,7 +162,7 @@ def examine_owner(config: NodeConfig) -> Iterator[DoctorFinding]:
         yield (problem if is_needed and not runs_as_root else warning)(
             "owner",
             f"user {owner.uid} owns the data directory, but cannot use {join_names(names)}",
-            f"run as root: chown -R {owner.uid}:{owner.gid} {shlex.quote(str(root))}",
+            f"run as root: chown -R {owner.uid}:{owner.gid} {places}",
         )
 
 

@@ -4,21 +4,23 @@ New files must belong to that user, or its node cannot open them. The user is no
 links into its directory, so that root would read or overwrite other files.
 
 Where it can, a command therefore takes on the user's identity, and the kernel checks every access. A command
-that needs root's rights stays root if the directory has no such link, and hands its new files over at the
-end. For any user but root, nothing in this module has an effect.
+that needs root's rights stays root if the directory has no such link. On Linux, its new files there belong to
+the user at once (see `new_file_owner`). Any others, such as those of Ray's workers, are handed over at the end.
+For any user but root, nothing in this module has an effect.
 """
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from ...media.system.new_file_owner import creating_for
 from ...media.system.users import (
     become,
     effective_groups,
@@ -94,13 +96,14 @@ def acting_for_owner(root: Path, *, switch: bool = False, everywhere: bool = Fal
             f"{link} is a link that root did not make, so root does not follow it; remove it, or run the "
             f"command as user {owner.uid}"
         )
-    if link is not None or (switch and _can_reach(owner, root) and not any(unusable_by(owner, root))):
+    if link is not None or (switch and _can_reach(owner, root) and not any(unusable_by(owner, root, skip))):
         with _as_user(owner):
             yield
         return
     older = set(_inodes_of_root(root, skip))
     try:
-        yield
+        with creating_for(owner.uid, owner.gid, _trees(root, owner)):
+            yield
     finally:
         _hand_over(root.resolve(), owner, older, skip)
 
@@ -131,20 +134,53 @@ def access_to(path: Path) -> Access:
     return as_root if is_safe else current_access()
 
 
-def unusable_by(owner: User, root: Path) -> Iterator[Path]:
+def unusable_by(owner: User, root: Path, skip: frozenset[str] = frozenset()) -> Iterator[Path]:
     """Yield the files and folders of a data directory that belong to another user, and that `owner` cannot use.
 
-    The owner must be able to write in the store and the folders, and to read the other files. The files in
-    `LARGE_FOLDERS` are left out.
+    The owner must be able to write in the store and the folders, and to read the other files. The contents of
+    the folders named in `skip` are left out.
     """
-    for entry in _entries(root, LARGE_FOLDERS):
+    for entry in _all_entries(root, owner, skip):
         with suppress(OSError):
-            found, path = entry.stat(follow_symlinks=False), Path(entry.path)
+            found = entry.stat(follow_symlinks=False)
+            if found.st_uid == owner.uid:
+                continue
+            path = Path(entry.path)
             is_written = entry.is_dir(follow_symlinks=False) or path.parent.name == "store"
             needed = stat.S_IROTH | (stat.S_IWOTH if is_written or path.suffix == ".log" else 0)
             granted = found.st_mode >> 3 if found.st_gid == owner.gid else found.st_mode
-            if found.st_uid != owner.uid and needed & ~granted and "lost+found" not in path.parts:
+            if needed & ~granted and "lost+found" not in path.parts:
                 yield path
+
+
+def places_to_give(owner: User, root: Path, paths: Iterable[Path]) -> list[Path]:
+    """Return the arguments with which `chown -R` gives `paths` of the data directory `root` to `owner`.
+
+    That command changes a symbolic link instead of its target, and root then no longer follows the link. The
+    result therefore has real paths, and the whole directory only if it contains no link.
+    """
+    links = (Path(entry.path) for entry in _all_entries(root, owner) if entry.is_symlink())
+    avoided = {*root.parents, *(folder for link in links for folder in link.parents)}
+    places = {
+        next((folder for folder in reversed(path.parents) if folder not in avoided), path) for path in paths
+    }
+    return sorted(place.resolve() for place in places)
+
+
+def _trees(root: Path, owner: User) -> list[Path]:
+    """Return the data directory, and root's links in it to folders of `owner`, such as `objects` on another disk."""
+    trees = [root]
+    for path in root.glob("*"):
+        with suppress(OSError):
+            if path.is_symlink() and _uid_of(path) == 0 and path.is_dir() and path.stat().st_uid == owner.uid:
+                trees.append(path)
+    return trees
+
+
+def _all_entries(root: Path, owner: User, skip: frozenset[str] = frozenset()) -> Iterator[os.DirEntry[str]]:
+    for tree in _trees(root, owner):
+        if tree == root or tree.name not in skip:
+            yield from _entries(tree, skip)
 
 
 def _current_user() -> User:
@@ -198,7 +234,15 @@ def _entries(root: Path, skip: frozenset[str]) -> Iterator[os.DirEntry[str]]:
 def _foreign_link(root: Path, skip: frozenset[str]) -> Path | None:
     """Return a symbolic link at or below `root` that a user other than root made, or None if there is none."""
     links = (Path(entry.path) for entry in _entries(root, skip) if entry.is_symlink())
-    return root if root.is_symlink() and _uid_of(root) else next(filter(_uid_of, links), None)
+    if root.is_symlink() and _uid_of(root) and not _is_written_only_by_root(root.parent):
+        return root
+    return next(filter(_uid_of, links), None)
+
+
+def _is_written_only_by_root(folder: Path) -> bool:
+    """Return whether only root can make a link in `folder`. Such a link is root's, even after a `chown -R`."""
+    found = folder.stat()
+    return found.st_uid == 0 and not found.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
 def _inodes_of_root(root: Path, skip: frozenset[str]) -> Iterator[int]:

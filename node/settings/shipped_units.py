@@ -1,0 +1,36 @@
+"""Knows the paths of the systemd units in `docker/`, so that messages can lead an operator to them.
+
+A unit gives its process only a copy of the passphrase file, as a credential, which vanishes with the process.
+"""
+
+import os
+from pathlib import Path
+from typing import Final
+
+SERVICE_DATA_DIR: Final = Path("/var/lib/facechain")
+SERVICE_UNIT: Final = Path("/etc/systemd/system/facechain.service")
+
+ORIGINAL_VARIABLE: Final = "FACECHAIN_PASSPHRASE_ORIGINAL"
+"""The variable in which a unit names the file from which it loads the passphrase."""
+
+_NO_FILE: Final = b"none"
+"""What the units give as the passphrase if their file is missing."""
+
+_USUAL_ORIGINALS: Final = {
+    "facechain.service": "/etc/facechain/passphrase",
+    "facechain-producer.service": "/etc/facechain/faces-passphrase",
+    "facechain-witness.service": "/etc/facechain/admin-passphrase",
+}
+"""The files of the units up to release 0.8.0, which do not set that variable."""
+
+
+def explain_passphrase(unit: str, credential: Path, key: str) -> tuple[str, str]:
+    """Return the cause and the next step, after the `credential` of a unit did not open the key named `key`."""
+    file = os.environ.get(ORIGINAL_VARIABLE)
+    if not file:
+        usual = f" (usually {_USUAL_ORIGINALS[unit]})" if unit in _USUAL_ORIGINALS else ""
+        file = f"the file of the unit's LoadCredential{usual}"
+    step = f"save the key's passphrase in that file, and run `systemctl restart {unit}`"
+    if credential.read_bytes() == _NO_FILE:
+        return f"key {key!r} needs a passphrase, but {file} is missing", step
+    return f"wrong passphrase for key {key!r} in {file}", step
