@@ -18,6 +18,7 @@ from typing import Final
 import click
 
 from ..media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
+from ..media.system.systemd import Priority, with_priority
 from ..node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
@@ -273,6 +274,6 @@ def _one_line(text: str) -> str:
 
 
 def _print_error(line: str, step: str | None = None) -> None:
-    click.echo(for_stderr(line), err=True)
+    click.echo(with_priority(for_stderr(line), Priority.ERROR), err=True)
     if step:  # not wrapped, so that a command in it can be copied
-        click.echo(escaped(f"next: {step}"), err=True)
+        click.echo(with_priority(escaped(f"next: {step}"), Priority.ERROR), err=True)

@@ -29,6 +29,7 @@ from ..node.client.submitting.key_rotation_lookup import NO_ROLE
 from ..node.keys.keystore import KeyNotFound, Keystore
 from ..node.settings.data_dir import DataDir, default_data_dir
 from ..node.settings.genesis_file import MISSING_GENESIS_ADVICE
+from ..node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
 from .common.key_files_and_passphrases import NO_KEY, usual_key
 from .errors import advice_of, changed_command
 from .testnet.commands import FOLDER, join_command
@@ -143,15 +144,22 @@ class _Situation:
         record, data_dir = self._test_network(), self._data_dir
         is_wallet = record is not None and record.wallet.root == data_dir.root.absolute()
         if data_dir.genesis_file.exists() and not is_wallet:
-            if self._api != DEFAULT_API or data_dir.run_file.exists():
-                return None
-            return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
+            return self._start_own_node()
         if record is None and self._api != DEFAULT_API and Keystore(data_dir.keys).names():
             return None  # the user has set up a key and an address
         if record is not None or self._command in {*_WRITERS, "list"}:
             return self._use_test_network()
         # A new test network would know none of the images.
         return "name a node of the network with --api URL"
+
+    def _start_own_node(self) -> str | None:
+        if self._api != DEFAULT_API:
+            return None
+        if self._data_dir.root.resolve() == SERVICE_DATA_DIR.resolve() and SERVICE_UNIT.exists():
+            return "start your node with `systemctl start facechain`"
+        if self._data_dir.run_file.exists():
+            return None
+        return f"start your node in another terminal with `facechain node start{self._same_data_dir()}`"
 
     def _get_network(self) -> str:
         if self._typed("--peers") or self._typed("--genesis"):

@@ -21,6 +21,8 @@ from pathlib import Path
 
 from aiohttp.http_exceptions import HttpProcessingError
 
+from ..media.system.systemd import Priority, with_priority
+
 LOG_FILE_BYTES_MAX = 16 * 2**20
 LOG_FILES_KEPT = 4
 REPEAT_SECONDS = 60.0
@@ -33,6 +35,12 @@ FLUSH_SECONDS = 1.0
 """How long a node that stops waits for that reader."""
 
 _LINE = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
+_PRIORITIES = {
+    logging.CRITICAL: Priority.CRITICAL,
+    logging.ERROR: Priority.ERROR,
+    logging.WARNING: Priority.WARNING,
+    logging.DEBUG: Priority.DEBUG,
+}
 
 
 class LineFormatter(logging.Formatter):
@@ -89,6 +97,10 @@ class NonBlockingHandler(logging.Handler):
         self._is_writing = False
         self._changed = threading.Condition()
         threading.Thread(target=self._write_lines, name="log writer", daemon=True).start()
+
+    def format(self, record: logging.LogRecord) -> str:
+        """Return the record's lines, with their priority if standard error is systemd's journal."""
+        return with_priority(super().format(record), _PRIORITIES.get(record.levelno, Priority.INFO))
 
     def emit(self, record: logging.LogRecord) -> None:
         try:

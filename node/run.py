@@ -1,7 +1,7 @@
 """Runs a node as a process: shuts it down on SIGTERM and SIGINT, and reopens its log on SIGHUP.
 
 While the node accepts connections, `node.json` in the data directory holds its process id, addresses and
-network.
+network. systemd is told that the node is ready once that file is written.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from pathlib import Path
 from ..consensus.params import Genesis
 from ..media.files.atomic_write import Durability, write_file
 from ..media.system.signals import call_on_signals, posix_signal
+from ..media.system.systemd import notify_ready
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import Registrar, WitnessPort
 from .interpreter_tuning import tune_interpreter
@@ -58,7 +59,7 @@ async def _serve(node: Node) -> None:
     call_on_signals([posix_signal("SIGHUP")], reopen_log_files)
     path = node.config.data_dir / RUN_FILE
     started: asyncio.Future[ListenAddresses] = loop.create_future()
-    started.add_done_callback(partial(_write_run_file, path, node))
+    started.add_done_callback(partial(_announce_start, path, node))
     try:
         await node.run(stop, started)
     finally:
@@ -67,7 +68,7 @@ async def _serve(node: Node) -> None:
             path.unlink()
 
 
-def _write_run_file(path: Path, node: Node, started: asyncio.Future[ListenAddresses]) -> None:
+def _announce_start(path: Path, node: Node, started: asyncio.Future[ListenAddresses]) -> None:
     if started.cancelled():
         return
     addresses = started.result()
@@ -83,3 +84,4 @@ def _write_run_file(path: Path, node: Node, started: asyncio.Future[ListenAddres
         write_file(path, f"{text}\n".encode(), durability=Durability.NONE)
     except OSError as error:
         _log.error("cannot write to %s: %s; free disk space", path, error.strerror)
+    notify_ready()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from ...media.system.signals import call_on_signals
+from ...media.system.systemd import notify_ready
 from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
 from ...node.client.submitting.statement_signing import Author
 from ...node.settings.data_dir import known_network
@@ -129,7 +130,7 @@ def witness(
         if as_json:
             click.echo(json.dumps(report.to_json()))
         else:
-            say(f"{report.state}: {report.text}")
+            say(f"{report.state}: {report.text}", is_warning=report.state == "refused")
 
     opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
     author = Author(key=opened, network_id=known_network(data_dir))
@@ -147,6 +148,7 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 
     work = asyncio.ensure_future(Witness(new_client(), author, data_dir, **how).run(new_client))
     call_on_signals((signal.SIGTERM, signal.SIGINT), work.cancel)
+    notify_ready()
     with suppress(asyncio.CancelledError):
         await work
 

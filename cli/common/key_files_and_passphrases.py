@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...media.system.systemd import unit_of_credential
 from ...media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
 from ...node.client.base.hash_parsing import parse_hash
 from ..errors import UsageError, changed_command
@@ -131,6 +132,7 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     """Load and decrypt the signing key with the given name or path.
 
     Raises KeystoreError if the key cannot be loaded, and UnsafePermissions if other users can read its file.
+    A wrong passphrase in a credential of systemd is a UsageError, after which the units do not start again.
     """
     from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import KeyRefused, read_key_file
@@ -139,7 +141,29 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     if typed := passphrases.typed:
         with suppress(KeyRefused):
             return read_key_file(path, LedgerKey, lambda _: typed[-1])
-    return read_key_file(path, LedgerKey, passphrases.existing)
+    try:
+        return read_key_file(path, LedgerKey, passphrases.existing)
+    except (KeyRefused, UsageError) as error:
+        _blame_passphrase_file(error, passphrases.file, path.stem)
+        raise
+
+
+def _blame_passphrase_file(error: Exception, file: Path | None, key: str) -> None:
+    """Raise an error that names the passphrase's file, if its content is the reason why a key did not open."""
+    from ...node.keys.keystore import KeyRefused
+    from ...node.keys.pkcs8 import WrongPassphrase
+    from ...node.settings.shipped_units import explain_passphrase
+
+    is_wrong = isinstance(error.__context__, WrongPassphrase)
+    if file is None or not (is_wrong or isinstance(error, UsageError)):
+        return
+    if unit := unit_of_credential(file):
+        cause, step = explain_passphrase(unit, file, key)
+        raise UsageError(cause, advice=step) from error
+    if is_wrong:
+        raise KeyRefused(
+            f"wrong passphrase for key {key!r} in {file}", advice="name a file with that key's passphrase"
+        ) from error
 
 
 def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:

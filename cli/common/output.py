@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from ...media.system.systemd import Priority, with_priority
 from ..terminal_text import escaped, escaped_json, for_stderr, wrapped
 
 if TYPE_CHECKING:
@@ -42,10 +43,14 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
     click.echo(escaped_json(json.dumps(content, indent=indent, ensure_ascii=False)))
 
 
-def say(line: str) -> None:
-    """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts."""
+def say(line: str, *, is_warning: bool = False) -> None:
+    """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts.
+
+    systemd's journal takes it as a warning if it `is_warning`, or begins with that word.
+    """
+    priority = Priority.WARNING if is_warning or line.startswith("warning: ") else Priority.INFO
     # A progress bar replaces sys.stderr to keep messages above it. Without `file`, click would bypass that.
-    click.echo(for_stderr(line), file=sys.stderr, err=True)
+    click.echo(with_priority(for_stderr(line), priority), file=sys.stderr, err=True)
 
 
 def say_detail(line: str) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...media.system.systemd import notify_ready
 from ..common.durations import duration_seconds
 from ..common.final_wait import Wait, await_final
 from ..common.options import add_options, bundle_options
@@ -209,6 +210,7 @@ def run_rounds(
             ),
             on_deleted=partial(ask_node, target.api, target.data_dir, pruner.prune),
         )
+    notify_ready()
     for finished in node.run():
         with suppress(OSError):  # the log may be on a disk that is full
             _print_round(finished, as_json=as_json, verbose=verbose)
@@ -244,7 +246,7 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool, verbose: 
 
 def _log(text: str) -> None:
     with suppress(OSError):
-        say(f"{_now()} {text}")
+        say(f"{_now()} {text}", is_warning=text.startswith(("warning: ", "waiting, ")))
 
 
 def _now() -> str:

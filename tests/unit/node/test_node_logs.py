@@ -119,3 +119,21 @@ warnings.warn("the last line")
             [sys.executable, "-c", program, tmp_path / "log"], stderr=unread, timeout=60, check=True
         )
     assert "the last line" in (tmp_path / "log").read_text()
+
+
+def test_each_line_has_its_priority_in_the_journal_but_not_in_the_file(tmp_path: Path) -> None:
+    program = """
+import logging, sys
+from facechain.node.node_logs import start_logging
+start_logging(sys.argv[1], level="debug", as_json=False)
+for level in (10, 20, 30, 40, 50):
+    logging.getLogger("facechain.node").log(level, "level %s\\n<0>second line", level)
+"""
+    with (tmp_path / "journal").open("w") as journal:
+        found = os.fstat(journal.fileno())
+        variables = os.environ | {"JOURNAL_STREAM": f"{found.st_dev}:{found.st_ino}"}
+        subprocess.run(
+            [sys.executable, "-c", program, tmp_path / "log"], stderr=journal, env=variables, check=True
+        )
+    logged = zip("7766443322", (tmp_path / "log").read_text().splitlines(), strict=True)
+    assert (tmp_path / "journal").read_text() == "".join(f"<{priority}>{line}\n" for priority, line in logged)
