@@ -22,6 +22,10 @@ x-node: &node
     found:
       condition: service_completed_successfully
 
+# For a service without an API, which is well as long as it runs. Compose 2.26 fails `up --wait` on a disabled check.
+x-running: &running
+  test: [CMD, "true"]
+
 services:
   # One shot: keys, genesis, a trial certificate and a signing token on the first start, nothing afterwards.
   found:
@@ -100,10 +104,9 @@ services:
     image: facechain:generator
     restart: on-failure
     command: ["produce", "--generator", "portraits", "--count", "24", "--per-person", "3", "--clusters", "4",
-              "--title", "Trial portraits", "--no-objects",
+              "--variety", "studio", "--title", "Trial portraits", "--no-objects",
               "--every", "15s", "--batches", "100", "--keep", "3", "--out", "/data/batches", "--key", "faces"]
-    healthcheck:
-      disable: true
+    healthcheck: *running
     environment:
       FACECHAIN_API: http://producer:7441
     volumes: ["faces:/data"]
@@ -112,8 +115,7 @@ services:
   witness:
     <<: *node
     command: ["checkpoint", "witness", "--key", "admin", "--every", "4", "--depth", "2"]
-    healthcheck:
-      disable: true
+    healthcheck: *running
     environment:
       FACECHAIN_API: http://validator1:7441
     volumes: ["witness:/data"]

@@ -2,7 +2,7 @@
 
     make check-containers
 
-It also runs the container of docs/single-server.md, and proves its batch as a stranger.
+It also runs the container of docs/single-server.md, backs it up, restores it, and proves its batch as a stranger.
 
 It uses Docker if an engine answers, and otherwise buildah, which needs root, debootstrap and iproute2. The monitoring
 profile is left out. The Kubernetes manifests are checked against
@@ -86,7 +86,7 @@ def documented_words(start: str) -> list[str]:
 
 
 def single_server_services() -> dict[str, Any]:
-    """Return the page's two `docker run` commands as services. No terminal can give them a passphrase."""
+    """Return the page's `docker run` commands as services. No terminal can give them a passphrase."""
     init, start = documented_words("docker run .* network init"), documented_words("docker run --detach")
     image, volume = start[-1], start[start.index("--volume") + 1]
     require(volume in init and start.count("--volume") == 1, "the single server needs more than one volume")
@@ -95,16 +95,38 @@ def single_server_services() -> dict[str, Any]:
     return {
         "lab-init": {**shared, "command": init[init.index(image) + 1 :], "restart": "no"},
         "lab": {**shared, "ports": ["7441"], "depends_on": after_init},
+        **backup_services(image),
     }
 
 
+def backup_services(image: str) -> dict[str, Any]:
+    """Return the page's steps of a backup and a restore. A volume stands for the host's folder."""
+    *install, folder = documented_words("install .* /var/backups/lab")
+    once = {"image": image, "restart": "no", "profiles": ["once"], "network_mode": "none"}
+    as_root = {"user": "0:0", "entrypoint": install, "command": ["/backups"], "volumes": ["backups:/backups"]}
+    services = {"lab-folder": once | as_root}
+    for verb in ("backup", "restore"):
+        words = documented_words(f"docker run .* db {verb}")
+        volumes = [word.replace(folder, "backups") for word in words if ":/" in word]
+        command = [word.replace("$backup", "/backups/first") for word in words[words.index(image) + 1 :]]
+        services[f"lab-{verb}"] = once | {"volumes": volumes, "command": command}
+    return services
+
+
 def check_single_server(engine: Docker | Buildah, work: Path) -> dict[str, Any]:
-    """Publish in the single server's container, and verify the fetched batch without a node."""
+    """Publish in the single server's container, restore it from a backup, and verify the fetched batch without a node."""
     wait_for("the health check of lab", lambda: engine.is_healthy("lab"))
     produce = documented_words("docker exec .* produce")
     produced = engine.inside("lab", *produce[produce.index("facechain") :], "--count", "24", "--json")
     link = parse_link(json.loads(produced.stdout)["link"])
     require(link.node == "https://faces.example.org", f"the link is {link}")
+    engine.run_once("lab-folder")
+    engine.run_once("lab-backup")
+    engine.inside("lab", "rm", "-r", "/data/keys", "/data/objects")
+    engine.stop("lab")
+    engine.run_once("lab-restore")
+    engine.start_again("lab")
+    wait_for("the restored lab", lambda: engine.is_healthy("lab"))
     variables = {name: value for name, value in os.environ.items() if not name.startswith("FACECHAIN_")}
     facechain, folder = (*engine.outside, sys.executable, "-m", "facechain"), work / "test-people"
     stranger = {
@@ -164,6 +186,7 @@ def main() -> int:
     services = single_server_services()
     compose["services"] |= services
     compose["volumes"][services["lab"]["volumes"][0].partition(":")[0]] = {}
+    compose["volumes"]["backups"] = {}
     objects, version = check_manifests(), find_version()
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="facechain-containers-")))

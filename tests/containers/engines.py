@@ -79,7 +79,13 @@ class Docker:
 
     def up(self) -> None:
         self._stack.callback(run, *self._compose, "down", "--volumes", check=False)
-        show(*self._compose, "up", "--detach")
+        show(*self._compose, "up", "--wait")
+
+    def run_once(self, service: str) -> None:
+        run(*self._compose, "run", "--rm", "-T", service)
+
+    def start_again(self, service: str) -> None:
+        run(*self._compose, "up", "--detach", "--no-deps", service)
 
     def inside(self, service: str, *command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         return run(*self._compose, "exec", "-T", service, *command, check=check)
@@ -166,9 +172,17 @@ class Buildah:
         for root in self._roots.values():
             (root / "etc/hosts").write_text(f"127.0.0.1 localhost\n{names}")
         for name, service in self._services.items():
-            process = self._start(name, service)
-            if service.get("restart") == "no" and process.wait():
-                raise RuntimeError(f"{name} ended with {process.returncode}:\n{self.log(name)}")
+            if service.get("restart") != "no":
+                self._start(name, service)
+            elif "profiles" not in service:
+                self.run_once(name)
+
+    def run_once(self, service: str) -> None:
+        if code := self._start(service, self._services[service]).wait():
+            raise RuntimeError(f"{service} ended with {code}:\n{self.log(service)}")
+
+    def start_again(self, service: str) -> None:
+        self._start(service, self._services[service])
 
     def inside(self, service: str, *command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         enter = (

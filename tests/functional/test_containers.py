@@ -164,12 +164,28 @@ def test_compose_and_systemd_start_a_producer_with_limits(compose: dict[str, Any
     service, produce = compose["services"]["faces"], load(COMMANDS["produce"])
     options = produce.make_context("produce", service["command"][1:]).params
     assert (options["batches"], options["keep"], options["key"]) == (100, 3, "faces")
-    assert (options["title"], options["no_objects"]) == ("Trial portraits", True)
+    assert (options["title"], options["no_objects"], options["variety"]) == (
+        "Trial portraits",
+        True,
+        "studio",
+    )
     assert (service["image"], service["restart"]) == ("facechain:generator", "on-failure")
     (line,) = re.findall(r"ExecStart=\S+ produce (.+)", (DOCKER / "facechain-producer.service").read_text())
     options = produce.make_context("produce", shlex.split(line)).params
     assert (options["every"], options["keep"]) == ("1h", 24)
-    assert (options["title"], options["no_objects"]) == ("Hourly portraits", True)
+    assert (options["title"], options["no_objects"], options["variety"]) == (
+        "Hourly portraits",
+        True,
+        "studio",
+    )
+
+
+def test_compose_can_wait_for_every_service_that_keeps_running(compose: dict[str, Any]) -> None:
+    """Compose 2.26 fails on a disabled health check, and the image's own check needs a node."""
+    for service in compose["services"].values():
+        if "command" in service and service["restart"] != "no":
+            kind, *command = service["healthcheck"]["test"]
+            assert (kind, subprocess.run(command, check=False).returncode) == ("CMD", 0)
 
 
 def test_systemd_starts_a_witness_with_the_defaults():

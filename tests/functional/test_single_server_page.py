@@ -35,7 +35,7 @@ class Machines:
         place = re.match(r"# on (.*)", step.commands)
         names = next(names for words, names in MACHINES.items() if words in place[1]) if place else ("lab",)
         for name in names:
-            printed = self.on(name, replace(step, commands=step.commands.replace("bob", name)))
+            printed = self.on(name, step)
             for word, row in (("NETWORK_ID", "network id"), (f"{name.upper()}_KEY", "public key")):
                 if found := re.search(rf"^{row} +(\w+)$", printed, re.MULTILINE):
                     self.copied[word] = found[1]
@@ -55,8 +55,8 @@ class Machines:
         return self.shell.follow(replace(step, commands=commands))
 
 
-def start_proxy(shell, folder):
-    nginx = nginx_command(folder, CONFIG.replace("node.example.org", HOST), f"DNS:{HOST}")
+def start_proxy(shell, folder, site=CONFIG):
+    nginx = nginx_command(folder, site.replace("node.example.org", HOST), f"DNS:{HOST}")
     (folder / "hosts").write_text(f"127.0.0.1 localhost {HOST}\n")
     shell.follow(Step("ip link set lo up; mount --bind hosts /etc/hosts\n"))
     shell.follow(Step(f"{shlex.join(nginx)}\n", keeps_running=True))
@@ -85,7 +85,7 @@ def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
         start_proxy(shell, tmp_path)
         machines = Machines(shell, tmp_path)
         for step in steps:
-            if "db restore ~/backup --replace" in step.commands:
+            if 'db restore "$backup" --replace' in step.commands:
                 lost = publish(machines, "lost")
                 machines.follow(replace(step, shown="warning: …votes/ is newer…"))
             else:
@@ -101,3 +101,26 @@ def test_from_an_empty_server_to_three_organisations(tmp_path: Path) -> None:
         )
         machines.on("carol", Step(again, shown="Proven…"))
         machines.on("lab", Step("facechain doctor\n", shown="proofs good verify on other machines…"))
+
+
+def test_nginx_serves_both_address_families_and_the_challenge_of_a_renewal(tmp_path: Path) -> None:
+    challenge = ".well-known/acme-challenge/token"
+    (tmp_path / challenge).parent.mkdir(parents=True)
+    (tmp_path / challenge).write_text("answer")
+    with terminal(tmp_path, *OWN_HOST) as shell:
+        start_proxy(shell, tmp_path)
+        for address in ("127.0.0.1", "[::1]"):
+            curl = f"curl -s --retry 6 --retry-connrefused --cacert fullchain.pem --connect-to '::{address}:'"
+            shell.follow(Step(f"{curl} http://{HOST}/{challenge}\n", shown="answer"))
+            moved = f"{curl} -L -w '%{{http_code}} %{{url_effective}}' 'http://{HOST}/metrics?a=b'\n"
+            shell.follow(Step(moved, shown=f"403 https://{HOST}/metrics?a=b"))
+
+
+def test_the_addresses_of_an_ipv6_subnet_share_one_limit(tmp_path: Path) -> None:
+    with terminal(tmp_path, *OWN_HOST) as shell:
+        start_proxy(shell, tmp_path, CONFIG.replace("50r/s", "1r/m").replace(" burst=400 nodelay", ""))
+        shell.follow(Step(f"curl -s --retry 6 --retry-connrefused http://{HOST}\n"))
+        curl = f"curl -s --cacert fullchain.pem --connect-to '::[::1]:' -w '%{{http_code}}' https://{HOST}"
+        for address, status in (("2001:db8:a::1", "502"), ("2001:db8:a::2", "429"), ("2001:db8:b::1", "502")):
+            ask = f"ip address add {address} dev lo nodad; {curl} --interface {address}\n"
+            shell.follow(Step(ask, shown=status))

@@ -1,5 +1,6 @@
 """Prepares a real nginx with docker/nginx.conf and a certificate of its own."""
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -19,9 +20,11 @@ def nginx_command(folder, site, certified_name):
     """Write the settings and `fullchain.pem` into `folder`, and return the command that runs nginx in the foreground."""
     key = "ec -pkeyopt ec_paramgen_curve:prime256v1"  # Chromium accepts no Ed25519 certificate
     request = f"req -x509 -newkey {key} -nodes -subj /CN=node -addext subjectAltName={certified_name}"
-    files = "-keyout key.pem -out fullchain.pem"
+    files = "-keyout privkey.pem -out fullchain.pem"
     subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
-    site = site.replace("/etc/ssl/facechain", str(folder))
+    site = re.sub(r"/etc/letsencrypt/live/[^/]+|/var/www/html", str(folder), site)
+    if "listen 443" not in site:  # the test has chosen a free port, and must open no other
+        site = re.sub(r"listen \[::\].*", "", re.sub(r"(?ms)^server \{\n +listen 80;.*?^\}", "", site))
     paths = "".join(f"{name}_temp_path {folder}/{name};" for name in TEMPORARY)
     (folder / "nginx.conf").write_text(
         f"daemon off; master_process off; pid {folder}/pid; error_log {folder}/log warn; "
