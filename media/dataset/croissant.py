@@ -17,12 +17,10 @@ from .layout import IMAGES, METADATA_FILE, PROOF_FILE, ZIP_FILE
 from .table import FILE_NAME
 
 if TYPE_CHECKING:
-    from .built_in_models import ModelFacts
+    from .cards.model_facts import ModelFacts
     from .table_summary import TableSummary
 
 FILE_BYTES_MAX: Final = 2**23
-NO_LICENSE: Final = "Not stated. Ask the author before you use the images."
-"""Croissant requires a licence. This stands in for it if a batch has no terms."""
 
 _VOCABULARY: Final = "http://mlcommons.org/croissant/"
 _TERMS: Final = (
@@ -85,6 +83,8 @@ class Description:
     meanings: Mapping[str, str]
     suffixes: tuple[str, ...]
     link: str | None = None
+    other_meaning: str = ""
+    """The meaning of a column that `meanings` lacks."""
 
 
 def croissant_text(about: Description, table: TableSummary) -> str:
@@ -248,7 +248,7 @@ def _fields(about: Description, table: TableSummary) -> Iterator[dict[str, objec
     yield field("image", "sc:ImageObject", of_files("content"))
     for number, (name, kind) in enumerate(labels.items(), 1):
         is_id = name.isascii() and name.isidentifier() and name != "image"
-        meaning = f"{name}: {about.meanings.get(name, 'added by a user.')}"
+        meaning = f"{name}: {about.meanings.get(name, about.other_meaning)}"
         yield field(name if is_id else f"column-{number}", kind, column(name), description=meaning)
 
 

@@ -4,7 +4,7 @@
 depend only on the batch's proof, on which images are there, and on the link.
 
 Folders that name one of `WRITERS` must stay exact in later releases. So a change to any of these texts needs a new
-version, and the earlier text must remain available for the earlier version. The folders in `tests/vectors` check that.
+version. The package `cards` has the sentences of each.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Final
 from ...consensus.audit.model_terms import has_declared_origin, registered_terms
 from ..formats.identification import JPEG, format_of
 from ..portraits.recipe import names_portraits
-from .card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, counted_columns, describe, with_registration
+from .card import CARD_VERSION, WORDINGS, DataCard, counted_columns, describe, with_registration
 from .chain_labels import ChainLabels
 from .croissant import Published
 from .layout import CARD_FILE, IMAGES, METADATA_FILE, REGISTRATION_FILE
 from .link import checked_link
 from .registration_file import FolderRegistration, encode_registration
-from .table import CLUSTER, FILE_NAME, encode_row, image_stem
+from .table import FILE_NAME, encode_row, image_stem
 from .table_summary import TableSummarizer
 from .title import title_of
 
@@ -74,10 +74,7 @@ def image_file_name(stem: str, data: bytes) -> str:
 
 def column_meanings(derived: Iterable[str], authored: Iterable[str]) -> dict[str, str]:
     """Explain, in Markdown, the columns that follow from the chain and those that the author has published."""
-    meanings = {CLUSTER: "its cluster.", **PORTRAIT_COLUMNS}
-    return {name: meanings[name] for name in derived} | {
-        name: PERSON_ID_COLUMN.get(name, "published by the author.") for name in authored
-    }
+    return WORDINGS[CARD_VERSION].column_meanings(derived, authored)
 
 
 def fetched_texts(
@@ -181,10 +178,9 @@ class FolderWriter:
         return files | {REGISTRATION_FILE: encode_registration(registration)}
 
     def _card(self, version: int) -> DataCard:
-        batch, provenance, missing = self._batch, self._batch.provenance, self.missing_labels
-        kinds = " or ".join(dict.fromkeys(part.provenance.claimed_as for part in batch.parts))
+        batch, provenance, wording = self._batch, self._batch.provenance, WORDINGS[version]
         return DataCard(
-            title=f"{self._images:,} images, registered as {kinds}",
+            title=wording.summary(self._images, (part.provenance.claimed_as for part in batch.parts)),
             batch_title=title_of(provenance),
             author=_author_of(batch),
             images_hash=batch.id,
@@ -192,11 +188,9 @@ class FolderWriter:
             terms=self._registration.terms,
             is_declared=has_declared_origin(provenance),
             variety=self._chain.variety,
-            columns=column_meanings(self._derived, self._authored),
+            columns=wording.column_meanings(self._derived, self._authored),
             suffixes=tuple(sorted(self._suffixes)),
-            notes=(f"These labels are missing, because only the author has them: {', '.join(missing)}.",)
-            if missing
-            else (),
+            notes=wording.notes(self.missing_labels),
             version=version,
         )
 

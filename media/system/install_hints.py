@@ -13,8 +13,6 @@ from typing import Final
 
 from .command_lines import quote_word
 
-INSTALL_COMMAND: Final = "python -m pip install ./WHEEL_OR_FOLDER"
-"""For a reader who has no facechain yet. Fetched cards have it, so a change needs a new version of the card."""
 DISTRIBUTION: Final = "facechain-node"
 
 OPENCV_PACKAGES: Final = (

@@ -24,7 +24,6 @@ from ...media.dataset.people import portrait_columns
 from ...media.dataset.published_labels import RecordedFile
 from ...media.dataset.table import CLUSTER, encode_row
 from ...media.dataset.table_summary import summarize_table
-from ...media.system.install_hints import INSTALL_COMMAND
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hidden_by_operator, hides_card
 from ..api.handlers.batch_downloads import why_no_download, zip_name
@@ -105,7 +104,7 @@ def card_view(
         "install": {
             "warning": card.INSTALL_WARNING,
             "steps": card.INSTALL_STEPS,
-            "command": INSTALL_COMMAND,
+            "command": card.INSTALL_COMMAND,
         },
     }
 

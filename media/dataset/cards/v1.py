@@ -1,0 +1,38 @@
+"""The wording of `facechain-fetched-folder-1`, which release 0.8.0 accepts. Its output must never change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from .model_facts import ModelFacts
+from .v2 import PORTRAITS, Wording2
+
+_SKIN: Final = (
+    "Skin tone is the lightness of the skin in the image, so a dark tone can also come out as dim light."
+)
+
+
+class Wording1(Wording2):
+    """Version 1 has less than version 2, and another sentence on skin tone."""
+
+    NO_LICENSE = None
+    REGENERATE = ""
+    HAS_PUBLICATION = False
+
+    def _portrait_facts(self, _variety: str | None, /) -> ModelFacts:
+        sex, _, _, choice = PORTRAITS.biases
+        return replace(PORTRAITS, biases=(sex, _SKIN, choice))
+
+    def _loading(self) -> Iterable[str]:
+        return ()
+
+    def _node(self, _link: str | None, /) -> str:
+        return super()._node(None)
+
+    def _offline_check(self, _command: str, /) -> Iterable[str]:
+        return ()
+
+    def _installation(self) -> Iterable[str]:
+        return ()
