@@ -58,16 +58,17 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
     """
     from ...node.client.administering.hiding import HidingTarget
-    from ...node.image_store.operator_hidden import HiddenStatements, show_again, show_statement
+    from ...node.image_store.operator_hidden import HiddenImages, show_again, show_statement
     from ..common.hexadecimal import hash_unless_file
 
     digest = hash_unless_file(image)
     try:
         target = _find(image, api, data_dir)
     except NotFoundError:  # a reorganisation or a restore may have removed the statement
-        if digest is None or digest not in HiddenStatements(data_dir.hidden_pictures).ids():
+        hidden = HiddenImages(data_dir.hidden_pictures)
+        if digest is None or not (digest in hidden or digest in hidden.statements.ids()):
             raise
-        target = HidingTarget(statements=(digest,))
+        target = HidingTarget(files=(digest,)) if digest in hidden else HidingTarget(statements=(digest,))
     for digest in target.files:
         show_again(data_dir.hidden_pictures, digest)
     for statement in target.statements:

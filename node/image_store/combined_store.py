@@ -7,7 +7,7 @@ comparison.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
@@ -37,6 +37,8 @@ class ImageFolders:
     recent: RecentFiles = field(default_factory=RecentFiles)
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
+    keys: Path | None = None
+    """The folder of the data directory's keys. This node is expected to have the labels that they publish."""
 
     @classmethod
     def at(
@@ -91,15 +93,20 @@ class ImageFolders:
 
     def repair(self, digest: bytes, data: bytes) -> bool:
         """Keep a verified file as an upload if it replaces a damaged or lost one, and return whether it does."""
-        is_damaged = digest in self.uploaded.damaged.digests
-        if not is_damaged and not (self.uploaded.has_lost(digest) and self.uploaded.has_room()):
-            return False
-        self.uploaded.write(digest, data)
-        self.uploaded.listed.save()
-        self.fetched.remove((digest,))
-        if is_damaged:
+        return bool(self.repair_all({digest: data}))
+
+    def repair_all(self, files: Mapping[bytes, bytes]) -> list[bytes]:
+        """Do the same as `repair` for several files, by their hashes. Return those that were kept, and are on disk."""
+        damaged, kept = self.uploaded.damaged.digests.intersection(files), []
+        for digest, data in files.items():
+            if digest in damaged or (self.uploaded.has_lost(digest) and self.uploaded.has_room()):
+                self.uploaded.write(digest, data)
+                kept.append(digest)
+        self.uploaded.sync(kept)
+        self.fetched.remove(kept)
+        for digest in damaged:
             _log.warning("the damaged upload %s was replaced with a good copy", digest.hex())
-        return True
+        return kept
 
     def erase(self, digests: Collection[bytes]) -> int:
         """Delete the image files with these hashes, their thumbnails, and any other data derived from them.

@@ -15,6 +15,13 @@ from ...media.pixels.pixel_hashing import Pixels
 from .fetched_cache import FetchedImages
 
 
+class _ReferenceFiles(FetchedImages):
+    """A reference is named by its original's hash, so only an empty one is known to be incomplete."""
+
+    def _is_short(self, path: str, size_bytes: int) -> bool:
+        return size_bytes == 0
+
+
 class References:
     """A folder of small copies of registered images, kept only to confirm that a queried image looks the same.
 
@@ -24,11 +31,11 @@ class References:
 
     def __init__(self, root: Path, *, quota_bytes: int) -> None:
         """Store small copies of unpublished images in `root`, using at most `quota_bytes`. A quota of 0 stores none."""
-        self._files = FetchedImages(root, quota_bytes=quota_bytes)
+        self._files = _ReferenceFiles(root, quota_bytes=quota_bytes)
         self._is_counted = False
 
     def keep(self, references: Mapping[bytes, bytes], time_s: int) -> bool:
-        """Store small copies of images. Return False if they do not fit in the disk quota.
+        """Store and sync small copies of images. Return False if they do not fit in the disk quota.
 
         `references` maps each original's file hash to its small copy. `time_s` is the Unix time at which the
         copies were received. Raises OSError.
@@ -36,7 +43,14 @@ class References:
         if not self._is_counted:
             self._files.count_files()
             self._is_counted = True
-        return self._files.keep(references, time_s)
+        for digest, data in references.items():
+            stored = self._files.get(digest, size=REFERENCE_BYTES_MAX)
+            if stored and stored != data and data.startswith(stored):  # a power cut has shortened it
+                self._files.remove((digest,))
+        if not self._files.keep(references, time_s):
+            return False
+        self._files.sync(references)
+        return True
 
     def compare(self, image: Pixels, file_hash: bytes) -> Comparison | None:
         """Compare `image` with the stored thumbnail of the registered file `file_hash`. Return None if there is none."""

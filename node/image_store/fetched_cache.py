@@ -16,6 +16,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
+from ...media.files.short_files import is_short
 from ..wire.limits import MAX_FILE_BYTES
 from .hashed_files import HashedFiles
 
@@ -65,7 +66,10 @@ class FetchedImages:
         return self._files.digests()
 
     def count_files(self) -> None:
-        """Scan the folder to initialise the file count, total size and oldest time."""
+        """Scan the folder to initialise the file count, total size and oldest time.
+
+        The cache is not synced. Files that a power cut has shortened are deleted here, so that they are fetched again.
+        """
         with self._lock:
             self._scan()
 
@@ -91,6 +95,10 @@ class FetchedImages:
                     self.count += 1
             self._oldest_s = min(self._oldest_s, time_s) if self._oldest_s else time_s
             return True
+
+    def sync(self, digests: Collection[bytes]) -> None:
+        """Sync files that no peer could send again."""
+        self._files.sync(digests)
 
     def dated(self, time_s: int) -> list[bytes]:
         """Return the hashes of the cached images whose block has the Unix time `time_s`. This scans all files."""
@@ -172,11 +180,17 @@ class FetchedImages:
 
     def _scan(self) -> None:
         self.size_bytes = self.count = self._oldest_s = 0
-        for _, state in self._files.files():
+        for path, state in self._files.files():
+            if self._is_short(path, state.st_size):
+                Path(path).unlink(missing_ok=True)
+                continue
             self.size_bytes += state.st_size
             self.count += 1
             self._oldest_s = min(self._oldest_s or int(state.st_mtime), int(state.st_mtime))
         self._is_counted = True
+
+    def _is_short(self, path: str, size_bytes: int) -> bool:
+        return is_short(path, size_bytes)
 
     def _unlink(self, path: str) -> bool:
         with suppress(FileNotFoundError):

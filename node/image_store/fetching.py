@@ -343,12 +343,8 @@ class ImageFetcher:
 
     def _store(self, images: Mapping[bytes, bytes], wanted: WantedFiles) -> bool:
         """Replace damaged and lost uploads, and cache the other files. Return whether those fitted."""
-        others = {
-            digest: data
-            for digest, data in images.items()
-            # Two searches may deliver the same upload.
-            if not self._folders.repair(digest, data) and digest not in self._folders.uploaded
-        }
+        self._folders.repair_all(images)
+        others = {digest: data for digest, data in images.items() if digest not in self._folders.uploaded}
         fits = self._folders.fetched.keep(others, wanted.time_s)
         if not fits and wanted.is_single:
             for digest, data in others.items():

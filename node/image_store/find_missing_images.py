@@ -18,7 +18,6 @@ from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ...consensus.withhold_or_erase_requests import FileState, Publication
 from ..chain.active_chain import ChainState
-from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader, Place
 from ..proofs.file_serving_status import FileStates
 from ..store.schema import Table, height_key
@@ -26,7 +25,6 @@ from ..sync.image_fetch import WantedFiles
 from ..wire.limits import MAX_FILES_LISTED
 from .block_images import BlockImages, batch_files, block_files, images_at
 from .combined_store import ImageFolders
-from .label_status import parts_of, why_not_kept
 from .portrait_searches import PortraitSearches
 from .regenerated_portraits import PortraitRecipes
 
@@ -53,7 +51,6 @@ class MissingImages:
         self._chain = chain
         self._folders = folders
         self._states = FileStates()
-        self._groups = GroupIndex()
         self._refused: dict[bytes, None] = {}
         self._recipes = PortraitRecipes()
         self.portrait_searches = PortraitSearches()
@@ -194,21 +191,6 @@ class MissingImages:
         some = [b""]
         while some := self._folders.uploaded.listed.lost_after(some[-1]):
             yield [key for key in self.allowed(some) if not self._folders.hidden.is_hidden_by_operator(key)]
-
-    def lost_labels(self) -> Iterator[list[bytes]]:
-        """Yield the batches whose lost or damaged labels this node would serve, one or none in each step."""
-        hidden = self._folders.hidden.statements.ids()
-        for batch in self._folders.uploaded.labels.lost():
-            yield [batch] if batch not in hidden and self._serves_labels(batch) else []
-
-    def _serves_labels(self, batch: bytes) -> bool:
-        with self._chain.snapshot() as chain:
-            place = chain.place_of(batch)
-            header = None if place is None else chain.header_at(place)[1]
-            if header is None or header.batch is None:
-                return False
-            parts = parts_of(chain, self._groups, batch)
-            return why_not_kept(chain, self._states, parts, header.batch.clustering) is None
 
     def _is_published(self, chain: ChainReader, place: Place) -> bool:
         return self._states.publication_at(chain, place) is Publication.PUBLISHED

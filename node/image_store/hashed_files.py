@@ -1,10 +1,10 @@
 """Stores files under their SHA-256, in subfolders named by the first two hex digits.
 
-Files are written atomically. Quotas and permissions are the caller's job. Calls do file I/O, so make them in
-an executor.
+Files are written atomically, and are on disk after `sync`. An empty file, as a power cut leaves it, never counts as
+stored. Quotas and permissions are the caller's job. Calls do file I/O, so make them in an executor.
 """
 
-# ruff: noqa: PTH108, PTH110, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
+# ruff: noqa: PTH108, PTH116, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.base.hashing import HASH_BYTES, sha256
-from ...media.files.atomic_write import Durability, write_file
+from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ...media.files.synced import make_folders, sync_files
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666
@@ -70,7 +71,10 @@ class HashedFiles:
         return data
 
     def __contains__(self, digest: bytes) -> bool:
-        return os.path.exists(self.path(digest))
+        try:
+            return os.stat(self.path(digest)).st_size > 0
+        except OSError:
+            return False
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of `digests` that are in the folder."""
@@ -83,7 +87,7 @@ class HashedFiles:
         for first, some in wanted.items():
             with suppress(OSError):  # the subfolder does not exist yet, or is unreadable
                 names = set(os.listdir(f"{self.root}/{first:02x}"))
-                found.update(digest for digest in some if digest.hex() in names)
+                found.update(digest for digest in some if digest.hex() in names and digest in self)
         return found
 
     def files(self) -> Iterator[tuple[str, os.stat_result]]:
@@ -132,17 +136,26 @@ class HashedFiles:
         try:
             write()
         except FileNotFoundError:  # the first image of its sub-folder
-            Path(path).parent.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+            make_folders(self.root)
+            Path(path).parent.mkdir(FOLDER_MODE, exist_ok=True)
             write()
+
+    def sync(self, digests: Collection[bytes]) -> None:
+        """Sync these files as one group, with the names of their subfolders."""
+        if digests:
+            sync_files(map(self.path, digests))
+            sync_folder(self.root)
 
 
 def read_checked(path: str | Path, digest: bytes, *, size: int = -1) -> bytes | None:
-    """Read a file, or its first `size` bytes. Return None if the disk fails to, or a whole file has another hash."""
+    """Read a file, or its first `size` bytes. Return None if it is unreadable or empty, or has another hash."""
     try:
         with open(path, "rb", buffering=0) as file:
             data = file.read(size)
     except OSError as error:
         if error.errno != errno.EIO:
             raise
+        return None
+    if size > 0 and not data:
         return None
     return data if size >= 0 or sha256(data) == digest else None

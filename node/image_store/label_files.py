@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from ...media.files.atomic_write import Durability, write_file
+from ...media.files.synced import make_folders
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList
 
@@ -96,8 +97,10 @@ class LabelFiles:
             return self._read(batch, digest)
 
     def has(self, batch: bytes, digest: bytes) -> bool:
-        """Return whether a batch's file is there, without checking its content."""
-        return (self.root / batch.hex() / digest.hex()).is_file()
+        """Return whether a batch's file is there and not empty, without checking its content."""
+        with suppress(OSError):
+            return (self.root / batch.hex() / digest.hex()).stat().st_size > 0
+        return False
 
     def _read(self, batch: bytes, digest: bytes) -> bytes | None:
         """Read a file, and note in the list whether it is intact."""
@@ -128,7 +131,7 @@ class LabelFiles:
         folder = self.root / batch.hex()
         with self._lock:
             for level in (self.root.parent, self.root, folder):
-                level.mkdir(FOLDER_MODE, exist_ok=True)
+                make_folders(level, mode=FOLDER_MODE)
             write_file(folder / digest.hex(), data, mode=FILE_MODE, durability=Durability.NAME)
             self._note(batch, digest, is_lost=False)
 

@@ -13,6 +13,8 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
+from ...media.files.synced import make_folders, sync_files
+
 FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 STATEMENTS: Final = "statements"
@@ -87,18 +89,20 @@ def _markers(folder: Path) -> list[bytes]:
 
 def hide(folder: Path, digest: bytes) -> None:
     """Hide an image by creating its marker file in `folder`."""
-    folder.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+    make_folders(folder, mode=FOLDER_MODE)
     (folder / digest.hex()).touch()
+    sync_files([folder / digest.hex()])
 
 
 def show_again(folder: Path, digest: bytes) -> None:
     """Unhide an image by deleting its marker file from `folder`."""
     (folder / digest.hex()).unlink(missing_ok=True)
+    sync_files([folder / digest.hex()])
 
 
 def hide_statement(folder: Path, statement: bytes) -> None:
     """Hide a statement's text, and a batch's images too. `folder` is that of the hidden images."""
-    folder.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+    make_folders(folder, mode=FOLDER_MODE)
     hide(folder / STATEMENTS, statement)
 
 

@@ -25,6 +25,7 @@ from ..mempool import Drop
 from .combined_store import ImageFolders
 from .fetching import ImageFetcher
 from .find_missing_images import MissingImages
+from .missing_labels import MissingLabels
 
 T = TypeVar("T")
 
@@ -65,6 +66,10 @@ class MissingFiles:
     """How many of those are missing or damaged files of published labels, which no peer has."""
     lost_label_batches: tuple[str, ...] = ()
     """The ids of a few of their batches."""
+    lost_label_files: tuple[str, ...] = ()
+    """The hashes of those batches' files of labels."""
+    labels_elsewhere: int = 0
+    """Number of other authors' batches whose published labels this node lacks, and is not known to have had."""
 
 
 class ImageUpkeep:
@@ -73,6 +78,7 @@ class ImageUpkeep:
     def __init__(self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher) -> None:
         self._folders, self._fetcher = folders, fetcher
         self._missing = MissingImages(runner.chain, folders)
+        self._labels = MissingLabels(runner.chain, folders)
         self._chain_changes = 0
         self._logged_unavailable = 0
         self._unavailable_since: dict[bytes, float] = {}
@@ -99,6 +105,7 @@ class ImageUpkeep:
                 lambda: (
                     self._chain_changes,
                     (uploaded.count, uploaded.listed.lost_count, uploaded.labels.changes, fetched.count),
+                    (uploaded.labels.size_bytes, len(uploaded.damaged.digests)),
                     len(on_demand.unavailable),
                 ),
             )
@@ -131,7 +138,7 @@ class ImageUpkeep:
             by_height[height] += len(files)
             unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
         lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
-        labels = [batch async for some in _with_rests(self._missing.lost_labels()) for batch in some]
+        labels = [batch async for some in _with_rests(self._labels.lost()) for batch in some]
         before = self.missing_files
         if lost > (0 if before is None else before.lost - before.lost_labels):
             _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
@@ -147,7 +154,9 @@ class ImageUpkeep:
             cache=("full" if is_full else "ok") if self._folders.fetched.is_wanted else "off",
             lost=lost + len(labels),
             lost_labels=len(labels),
-            lost_label_batches=tuple(batch.hex() for batch in labels[:EXAMPLES_MAX]),
+            lost_label_batches=tuple(batch.id.hex() for batch in labels[:EXAMPLES_MAX]),
+            lost_label_files=tuple(batch.file_hash.hex() for batch in labels[:EXAMPLES_MAX]),
+            labels_elsewhere=self._labels.elsewhere,
         )
         return self.missing_files
 
@@ -170,6 +179,8 @@ class ImageUpkeep:
         """Try once to replace each damaged upload with a good copy."""
         damaged = self._folders.uploaded.damaged
         await asyncio.to_thread(damaged.forget_deleted)
+        # A power cut can bring back a damaged file whose replacement is stored.
+        await asyncio.to_thread(self._folders.uploaded.confirm, damaged.digests.copy())
         waiting = damaged.digests.copy()
         for digest in waiting - self._logged_damaged:
             _log.warning("the damaged upload %s waits in %s for a good copy", digest.hex(), damaged.folder)

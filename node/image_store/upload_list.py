@@ -116,10 +116,17 @@ class UploadList:
 
     def locations(self, digests: Collection[bytes]) -> dict[bytes, int]:
         """Return the `Location` of each of these files that is listed."""
+        return self._column("location", digests)
+
+    def sizes(self, digests: Collection[bytes]) -> dict[bytes, int]:
+        """Return the size that each listed file had in the folder, or 0 if it was not there."""
+        return self._column("size", digests)
+
+    def _column(self, name: str, digests: Collection[bytes]) -> dict[bytes, int]:
         asked, found = list(digests), dict[bytes, int]()
         for start in range(0, len(asked), ROWS_PER_STEP):
             some = asked[start : start + ROWS_PER_STEP]
-            query = f"SELECT digest, location FROM files WHERE digest IN ({','.join('?' * len(some))})"  # noqa: S608 - only placeholders
+            query = f"SELECT digest, {name} FROM files WHERE digest IN ({','.join('?' * len(some))})"  # noqa: S608 - no input is inserted
             found.update(self._rows(query, *some))
         return found
 
@@ -181,7 +188,7 @@ class UploadList:
             _log.warning("%s could not be used, and will be corrected later: %s", self._path, error)
 
     def _begin_again(self, error: Exception) -> None:
-        """Replace a damaged list. Leave any other unusable one alone, as on a full disk, and work in memory."""
+        """Replace a damaged list. After any other error, such as a full disk, keep the file and work in memory."""
         self._disconnect()
         if self._path is not None and _is_damage(error):
             _log.warning("%s is damaged, so the uploads are listed again: %s", self._path, error)

@@ -3,6 +3,9 @@
 The caller decides which files may be stored. Files that were local before a bucket was configured are served
 from the folder until `maintain` has moved them. The class is thread-safe. Calls block, so make them in an
 executor.
+
+An upload may be reported as stored only after `sync`. A power cut before that can leave its file empty or short.
+`survey` and `confirm` set such files aside as damaged.
 """
 
 from __future__ import annotations
@@ -20,6 +23,9 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
+from ...media.files.short_files import may_be_short
+from ...media.files.synced import make_folders
+from ...media.system.file_access import sync_everything, sync_file_system
 from .damaged_uploads import DamagedUploads
 from .fetched_cache import FREE_DISK_BYTES
 from .hashed_files import FOLDER_MODE, HashedFiles
@@ -57,10 +63,14 @@ class UploadedFiles(HashedFiles):
         self._has_list_file = list_file is not None
         self._surveyed = threading.Event()
         self._opened_at = -math.inf
+        self._unsynced: set[bytes] = set()
 
     def open(self) -> None:
         """Create the folder and read the totals. S3 need not be reachable."""
-        self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        make_folders(self.root, mode=FOLDER_MODE)
+        # A node that was killed may have left files that are whole, but only in memory.
+        if any(self.root.iterdir()) and not sync_file_system(self.root):
+            sync_everything()
         self.listed.open()
         with self._lock:
             self.damaged.load()
@@ -80,7 +90,7 @@ class UploadedFiles(HashedFiles):
     def survey(self) -> Iterator[None]:
         """Correct the list by the files, and delete partly written ones. It yields after each short step.
 
-        This finds the files of an earlier release, a restore or a crash, and notices those that were lost.
+        This finds the files of an earlier release, a restore or a crash, and notices those that were lost or cut short.
         """
         if not self._surveyed.is_set():
             yield from self.labels.measure()
@@ -88,6 +98,10 @@ class UploadedFiles(HashedFiles):
             if not self.listed.is_open:  # the node is stopping
                 return
             listed, found = self.listed.starting_with(first), self._found(first)
+            for digest in self._doubtful(found):
+                if not self.check(digest):
+                    del found[digest]
+                yield
             differing = [key for key in listed | found if listed.get(key) != found.get(key, Location.LOST)]
             for start in range(0, len(differing), ROWS_PER_STEP):
                 self._correct(differing[start : start + ROWS_PER_STEP])
@@ -108,12 +122,36 @@ class UploadedFiles(HashedFiles):
                     (self.root / f"{first:02x}" / name).unlink()
         return found
 
+    def _doubtful(self, digests: Collection[bytes]) -> list[bytes]:
+        """Return the local files whose size does not show that they are whole.
+
+        The listed size is that of a verified file. Up to release 0.8.0, however, a survey also listed what a power cut
+        had left, so the first survey after a start does not rely on such sizes.
+        """
+        listed, is_first = self.listed.sizes(digests), not self._surveyed.is_set()
+        doubtful = []
+        for digest in digests:
+            if (size := self._local_size(digest)) is None:
+                continue
+            if not size or size != listed.get(digest) or (is_first and may_be_short(size)):
+                doubtful.append(digest)
+        return doubtful
+
+    def confirm(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those files that are stored at their full length, after making sure that they are on disk."""
+        here = self.among(digests)
+        doubtful = self._doubtful(here)
+        here.difference_update([digest for digest in doubtful if not self.check(digest)])
+        self._correct(doubtful)
+        self.sync(here)
+        return here
+
     def _correct(self, digests: Collection[bytes]) -> None:
         """Look at these files again, since they may have been written or deleted meanwhile, and list the result."""
         with self._lock:
             listed = self.listed.locations(digests)
             for digest in digests:
-                if (size := self._local_size(digest)) is not None:
+                if size := self._local_size(digest):
                     self.listed.add(digest, Location.FOLDER, size)
                 elif self.remote is not None and digest in self.remote:
                     self.listed.add(digest, Location.BUCKET)
@@ -142,7 +180,7 @@ class UploadedFiles(HashedFiles):
         """Return whether lost files can come back and still leave the chain its disk space."""
         if self.remote is not None:
             return True
-        self.root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        make_folders(self.root, mode=FOLDER_MODE)
         return shutil.disk_usage(self.root).free > FREE_DISK_BYTES
 
     def close(self) -> None:
@@ -198,7 +236,7 @@ class UploadedFiles(HashedFiles):
 
     def size_of(self, digest: bytes) -> int | None:
         """Return the size in bytes of the uploaded file with the hash `digest`; None if the node does not have it."""
-        size = self._local_size(digest)
+        size = self._local_size(digest) or None
         return self.remote.index.size_of(digest) if size is None and self.remote is not None else size
 
     def _local_size(self, digest: bytes) -> int | None:
@@ -214,17 +252,39 @@ class UploadedFiles(HashedFiles):
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
         """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable.
 
-        Call `listed.save` after the last of several files.
+        Call `sync` after the last of several files.
         """
         if self.remote is not None:
             self.remote.write(digest, data)
         with self._lock:
             if self.remote is not None:
                 self.listed.add(digest, Location.BUCKET)
-            elif digest not in self._local:
+            elif self._local_size(digest) != len(data):
+                self._unsynced.add(digest)  # first, since other threads see the file at once
                 self._local.write(digest, data, time_s=time_s)
                 self.listed.add(digest, Location.FOLDER, len(data))
-            self.damaged.discard(digest)
+
+    def sync(self, digests: Collection[bytes]) -> None:
+        """Make sure that these stored files are on disk, and then delete the damaged files that they replace.
+
+        If the disk fails, the new files are deleted, because a second sync could succeed without writing them.
+        """
+        with self._lock:
+            new = self._unsynced.intersection(digests)
+        try:
+            self._local.sync(new)
+        except OSError:
+            with self._lock, suppress(OSError):
+                new &= self._unsynced  # another thread may have synced and acknowledged some
+                self.listed.forget(new)
+                for digest in new:
+                    self._remove_local(digest)
+            raise
+        with self._lock:
+            self._unsynced -= new
+            for digest in self.among(self.damaged.digests.intersection(digests)):
+                self.damaged.discard(digest)
+        self.listed.save()
 
     def remove(self, digests: Iterable[bytes]) -> int:
         """Delete the files with the hashes `digests`, and return how many of them existed.

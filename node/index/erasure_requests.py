@@ -22,7 +22,7 @@ from ...consensus.enums_and_permissions import Kind, Role
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ...consensus.withhold_or_erase_requests import ERASURE_TAG, Erasure
-from ...media.system.file_access import open_descriptor, sync_descriptor
+from ...media.system.file_access import open_descriptor, sync_descriptor, sync_folder
 from ..bounded_dict import put_bounded
 from ..store.interface import Reader
 from ..store.schema import Table
@@ -167,6 +167,7 @@ class ErasureIndex:
                 file.write(b"".join((*rows, _ROW.pack(_SEARCHED, tip, b"", 0))))
                 file.flush()
                 sync_descriptor(file.fileno())
+            sync_folder(self._path.parent)
         except OSError as error:
             _log.warning(
                 "%s cannot be written; the next start searches the blocks again: %s", self._path, error

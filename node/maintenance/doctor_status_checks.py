@@ -18,15 +18,8 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning("chain", stale["reason"], stale["cure"])
     if missing := status.get("missing_files"):
         yield _published_files(missing)
-        if labels := missing.get("lost_labels", 0):
-            yield warning(
-                "lost labels",
-                f"this node's published labels are lost or damaged for {labels:,} of its batches, such as "
-                f"{', '.join(missing['lost_label_batches'])}",
-                f"no peer has them, so {RESTORE_ADVICE}; to give them up, stop the node, and delete "
-                "uploads.sqlite and those batches' folders in objects/labels",
-            )
-        if lost := missing.get("lost", 0) - labels:
+        yield from _labels(missing)
+        if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
                 f"this node has lost {lost:,} of its uploads, and fetches them back while it has 1 GiB of free disk space",
@@ -38,8 +31,27 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
             yield warning(
                 "damaged files",
                 found,
-                f"check the disk, and {RESTORE_ADVICE}; delete a file there to give it up",
+                f"unless the power was cut, check the disk; then {RESTORE_ADVICE}; delete a file there to give it up",
             )
+
+
+def _labels(missing: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    if lost := missing.get("lost_labels"):
+        cure = "no peer has them, so restore a backup that does, or have their author run: facechain submit --batch FOLDER"
+        if files := missing.get("lost_label_files"):
+            cure += f"; to give up those of the first batch, run: facechain node picture hide {files[0]}"
+        yield warning(
+            "lost labels",
+            f"this node's published labels are lost or damaged for {lost:,} of its batches, such as "
+            f"{', '.join(missing['lost_label_batches'])}",
+            cure,
+        )
+    if others := missing.get("labels_elsewhere"):
+        yield good(
+            "labels",
+            f"this node lacks the labels of {others:,} of other authors' batches; "
+            "if it had them before a restore, ask those authors to submit again",
+        )
 
 
 def _published_files(missing: Mapping[str, Any]) -> DoctorFinding:

@@ -4,6 +4,9 @@ The command is timed until the first node has the images and all nodes have thei
 20000x128, is a number of PNG files and their width and height. It prints one JSON line with the medians of its
 rounds: `ratio` is `seconds` over `floor_seconds`, and `command_cpu_ratio` compares processor time, without the nodes'.
 
+With `--against CHECKOUT`, each round also runs the code of that checkout, and the two take turns to go first.
+`against_ratio` is this code's time over the other's.
+
 The images are cut from the photographs in `--photographs`. Without that option they are smooth colours with noise.
 
 Run: PYTHONPATH=tests python tests/bench/bench_submit.py [CASE ...] [--photographs FOLDER] [--rounds N] [--nodes N]
@@ -15,17 +18,21 @@ import argparse
 import hashlib
 import io
 import json
+import os
 import tempfile
 import time
 import zlib
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import patch
 
 import numpy as np
 from PIL import Image
 from rounds import medians
 
+from facechain.media.files.synced import sync_tree
 from facechain.media.formats.chunks import png_chunk, png_chunks
 from support.trial import Trial, children_seconds, synced_write_ms, trial_network
 
@@ -95,6 +102,7 @@ def run_plain_loop(folder: Path, out: Path) -> tuple[float, float]:
 def measure_round(trial: Trial, folder: Path, copies: Path) -> dict[str, float]:
     """Time the loop and the command on the same files."""
     floor, floor_cpu = run_plain_loop(folder, copies)
+    sync_tree(copies)  # the command must not wait for the loop's files
     before = children_seconds()
     seconds = trial.seconds_to_seal("submit", "--batch", str(folder), "--key", "submitter")
     return {
@@ -106,7 +114,18 @@ def measure_round(trial: Trial, folder: Path, copies: Path) -> dict[str, float]:
     }
 
 
-def measure(case: str, photographs: Sequence[Image.Image], *, rounds: int, nodes: int) -> dict[str, Any]:
+def seconds_of_checkout(checkout: Path, folder: Path, place: Path, nodes: int) -> float:
+    """Time the command with the client and the nodes of another checkout."""
+    with (
+        patch.dict(os.environ, PYTHONPATH=str(checkout.resolve(strict=True) / ".layout")),
+        trial_network(place, nodes) as trial,
+    ):
+        return measure_round(trial, folder, place / "copies")["seconds"]
+
+
+def measure(
+    case: str, photographs: Sequence[Image.Image], *, rounds: int, nodes: int, against: Path | None = None
+) -> dict[str, Any]:
     """Run each round of one case on a new network, so that no peer is still fetching the last round's files."""
     count, side = map(int, case.split("x"))
     found = []
@@ -114,8 +133,12 @@ def measure(case: str, photographs: Sequence[Image.Image], *, rounds: int, nodes
         place = Path(name)
         write_images(place / "images", count, side, photographs)
         for number in range(rounds):
+            other = partial(seconds_of_checkout, against, place / "images", place / f"other-{number}", nodes)
+            earlier = other() if against and number % 2 else None
             with trial_network(place / f"network-{number}", nodes) as trial:
                 found.append(measure_round(trial, place / "images", place / f"copies-{number}"))
+            if against:
+                found[-1]["against_ratio"] = found[-1]["seconds"] / (earlier or other())
         synced = synced_write_ms(place)
     figures = {name: round(value, 2) for name, value in medians(found).items()}
     setting = {"rounds": rounds, "nodes": nodes, "photographs": len(photographs), "synced_write_ms": synced}
@@ -130,13 +153,21 @@ def main() -> None:
     parser.add_argument("--photographs", type=Path, metavar="FOLDER", help="a folder of .jpg files")
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--against", type=Path, metavar="CHECKOUT")
     options = parser.parse_args()
     paths = sorted(options.photographs.glob("*.jpg")) if options.photographs else []
     if options.photographs and not paths:
         parser.error(f"{options.photographs} has no .jpg files")
     photographs = [Image.open(io.BytesIO(path.read_bytes())).convert("RGB") for path in paths]
     for case in options.cases:
-        print(json.dumps(measure(case, photographs, rounds=options.rounds, nodes=options.nodes)), flush=True)
+        print(
+            json.dumps(
+                measure(
+                    case, photographs, rounds=options.rounds, nodes=options.nodes, against=options.against
+                )
+            ),
+            flush=True,
+        )
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from facechain.consensus.payloads import Retract, Stage
 from facechain.consensus.statement import group_id
 from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
 from facechain.node.api import upload_cleanup
+from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance.doctor_status_checks import examine_status
 from support.api import TOKEN, serve
 from support.chain import STRANGER, SUBMITTER
@@ -186,3 +187,31 @@ async def test_lost_labels_are_reported_until_they_are_back_or_withdrawn(tmp_pat
         withdrawal = Retract(target=batch.id, record=None, reason="")
         await authors.mine(node, authors.builder.statement(SUBMITTER, withdrawal))
         assert await lost_labels(node) == []
+
+
+@pytest.mark.parametrize("author", ["own key", "uploaded before", "stranger"])
+async def test_labels_that_are_newer_than_the_list_of_uploads_are_missed(tmp_path, author):
+    """After a restore, the batch comes back from a peer, and nothing on the node mentions its labels."""
+    authors = Authors()
+    older, newer = (
+        labelled(authors, SUBMITTER, [picture], data=picture.file_hash) for picture in PICTURES[:2]
+    )
+    async with live_node(tmp_path, authors.genesis) as node:
+        await authors.mine(node, *older, *newer)
+        if author == "own key":
+            Keystore(tmp_path / "keys").add("publisher", SUBMITTER, None)
+        elif author == "uploaded before":
+            assert (await labels(node, older[1], PICTURES[0].file_hash))[0] == 201
+        missing = await node.node.hub.images.upkeep.count()
+        expected = {"own key": (2, 0), "uploaded before": (1, 0), "stranger": (0, 2)}[author]
+        assert (missing.lost_labels, missing.labels_elsewhere) == expected
+        finding = list(examine_status({"missing_files": asdict(missing)}))[-1]
+        assert (finding.name, finding.state) == (
+            ("lost labels", "warning") if expected[0] else ("labels", "good")
+        )
+        if author == "uploaded before":
+            options = ["--data-dir", str(tmp_path), "--api", f"http://{node.addresses.api}"]
+            for verb, left in (("hide", []), ("show", [finding.found])):
+                words = ["node", "picture", verb, finding.cure.split()[-1], *options]
+                assert await asyncio.to_thread(run, words) == 0
+                assert await lost_labels(node) == left

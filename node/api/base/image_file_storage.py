@@ -182,10 +182,11 @@ class ImageFileStore:
         """Return those of the file hashes `digests` whose files clients have uploaded to this node.
 
         Files that were only fetched from peers do not count, because they are a cache and may be deleted.
+        The returned files are on disk, so a client may delete its own.
         """
         with self._lock:
             self.promises += 1
-        here, deadline = self.files.among(digests), time.monotonic() + CHECK_SECONDS
+        here, deadline = self.files.confirm(digests), time.monotonic() + CHECK_SECONDS
         for digest in here:
             if (now := time.monotonic()) > deadline or not self._checks.has_left(now):
                 break
@@ -250,16 +251,22 @@ class ImageFileStore:
         """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
         self.files.check(digest)
         is_new = self._keep(digest, data)
-        self.files.listed.save()
+        self._sync((digest,))
         self._warn()
         return is_new
+
+    def _sync(self, digests: Collection[bytes]) -> None:
+        """Sync stored uploads, and only then delete their copies in the cache."""
+        self.files.sync(digests)
+        if self._fetched is not None:
+            self._fetched.remove(digests)
 
     def _keep(self, digest: bytes, data: bytes, *, is_checked: bool = False) -> bool:
         if not is_checked and not is_encrypted_image(data):
             check_image(data)
         self.files.wait_for_totals()
         with self._lock:
-            if digest in self.files:
+            if self.files.size_of(digest) == len(data):
                 self.promises += 1
                 return False
             self._check_space(len(data))
@@ -269,20 +276,17 @@ class ImageFileStore:
         finally:
             with self._lock:
                 self._writing_bytes -= len(data)
-        if self._fetched is not None:
-            self._fetched.remove((digest,))
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
         """Store several image files, given as `(hash, content)`, and return how many were not stored before.
 
-        If a file cannot be stored, its error is raised. Other files may have been stored by then.
+        They are synced as one group. If a file cannot be stored, its error is raised. Other files may have been
+        written by then, and are synced when a client asks for them or sends them again.
         """
         if self.files.remote is None:
-            try:
-                kept = self._keep_in_order(files)
-            finally:
-                self.files.listed.save()
+            kept = self._keep_in_order(files)
+            self._sync([digest for digest, _ in files])
             self._warn()  # only once, because it queries the disk
             return kept
         with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:

@@ -32,7 +32,7 @@ async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
 
 
 async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
-    """Return the whole batch, the other statement or the image that has this id or hash.
+    """Return the whole batch, the other statement, the image or the lost file of labels that has this id or hash.
 
     Statements come first, because an author could register a batch's id as the hash of an image.
 
@@ -42,6 +42,9 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
     parts = await all_parts(client, digest)
     status = await status_if_held(client, parts[0] if parts else digest)
     if status is None:
+        missing = (await client.status()).content.get("missing_files") or {}
+        if digest.hex() in missing.get("lost_label_files", ()):
+            return HidingTarget(files=(digest,))
         try:
             return await find_image(client, digest)
         except NotFoundError:

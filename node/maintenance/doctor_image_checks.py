@@ -1,0 +1,27 @@
+"""Finds image files that a power cut has emptied or shortened, for `facechain doctor`. The node may be running."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+
+from ...media.files.short_files import find_short
+from ..settings.data_dir import DataDir
+from .doctor_checks import DoctorFinding, warning
+from .doctor_status_checks import RESTORE_ADVICE
+
+
+def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
+    """Check the node's uploads, and the copies that `produce` keeps in the data directory."""
+    copies = layout.root / "images"
+    cures = {
+        layout.objects: f"the running node sets them aside and asks its peers; if none has them, {RESTORE_ADVICE}",
+        copies: "repeat the `produce` command that made them, or delete them; "
+        f"this deletes the empty ones: find {shlex.quote(f'{copies}/')} -type f -empty -delete",
+    }
+    for folder, cure in cures.items():
+        files = find_short(folder)
+        if (example := next(files, None)) is not None:
+            count = 1 + sum(1 for _ in files)
+            found = f"{folder.name}/ has empty or short files, as a power cut leaves them: {count:,}, such as {example.name}"
+            yield warning("short files", found, cure)
