@@ -33,6 +33,7 @@ from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
 from .protocol_versions import check_known_versions
+from .verify_catalogue import check_catalogue
 from .verify_chain import check_bodies, check_headers
 from .verify_images import check_images
 from .verify_index import check_indexes
@@ -70,14 +71,15 @@ _CHECKS: Final = (
 
 
 def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) -> VerifyReport:
-    """Check the store and the image files of a data directory. If it is a backup, first check that it is whole.
+    """Check the store, image files and catalogue of a data directory. If it is a backup, first check that it is whole.
 
-    Raises BackupDamage, ImageDamage, and the errors of `verify_store`.
+    Raises BackupDamage, ImageDamage, CatalogueDamage, and the errors of `verify_store`.
     """
     if not is_backup(layout):
         report = verify_store(layout.store, level, progress)
         with exclusive_access(layout.store):
             check_images(layout, report, progress)
+            check_catalogue(layout, report, progress)
         return report
     compares_hashes = level >= Level.FILE
     found = inspect_backup(layout.root, hashes=compares_hashes, progress=progress)
