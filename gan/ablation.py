@@ -16,6 +16,7 @@ from typing import Final
 import numpy as np
 
 from ..media.files.atomic_write import write_atomically
+from ..media.files.synced import make_folders
 from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
 from .clusters.feature_space import Floats, pixel_rows
 from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids
@@ -267,7 +268,7 @@ def _record_clusters(folder: Path, clusters: int) -> None:
     """Record the number of clusters before a run begins, since its configuration does not have it."""
     path, content = folder / CLUSTERS_FILE, canonical_json({"clusters": clusters})
     if not path.is_file():
-        folder.mkdir(parents=True, exist_ok=True)
+        make_folders(folder)
         write_atomically(path, lambda target: target.write_bytes(content))
     elif path.read_bytes() != content:
         raise _other_budget(folder)

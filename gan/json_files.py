@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from ..media.files.atomic_write import write_file
 from .errors import ReportError
 
 PNG_BYTES_MAX = 8 * 2**20
@@ -51,3 +54,17 @@ def canonical_json(value: object) -> bytes:
     """Serialise a value as compact UTF-8 JSON with sorted keys and one trailing newline."""
     text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return text.encode() + b"\n"
+
+
+def read_rows(path: Path) -> list[dict[str, Any]]:
+    """Return the rows of a JSON Lines file, without a last one that a power cut or a full disk left incomplete."""
+    *lines, last = path.read_bytes().split(b"\n") if path.exists() else [b""]
+    rows = [json.loads(line) for line in lines]
+    with suppress(ValueError):
+        rows.append(json.loads(last))
+    return rows
+
+
+def write_rows(path: Path, rows: Iterable[Mapping[str, Any]]) -> None:
+    """Replace a JSON Lines file atomically."""
+    write_file(path, "".join(json.dumps(row) + "\n" for row in rows).encode())

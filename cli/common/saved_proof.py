@@ -24,6 +24,7 @@ def write_proof(
     data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
+    from ...media.files.synced import sync_output
     from ...node.client.auditing.image.proof_files import NoProof
 
     try:
@@ -33,6 +34,7 @@ def write_proof(
         say(f"{path}: not written, {error.message}")
         return
     path.write_bytes(proof.content)
+    sync_output(path)
     shows = "" if proof.absence is None else f": {proof.absence.headline}"
     say(f"wrote {path}, {len(proof.content)} bytes{shows}")
     if proof.awaits_checkpoint:

@@ -25,6 +25,7 @@ from ...media.dataset.layout import (
 )
 from ...media.files.atomic_write import write_atomically
 from ...media.files.spreadsheet_cells import without_formula
+from ...media.files.synced import make_folders
 from ...media.system.install_hints import install_hint
 from ..data.datasets import Pixels
 from ..data.decode_image import fit
@@ -56,7 +57,7 @@ def write_clustering(
     The other files are a table of each image's cluster, charts, and the most central image of each cluster.
     Only those are looked up in `images`. Clusters by the face also get a table and a chart that describe them.
     """
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folders(folder)
     model = clustering.encode()
     write_atomically(folder / CLUSTERS_FILE, lambda path: path.write_bytes(model))
     write_atomically(folder / LABELS_FILE, lambda path: path.write_bytes(_label_table(clustering, names)))

@@ -29,6 +29,7 @@ from ...media.errors import TargetExistsError
 from ...media.files.atomic_write import write_file
 from ...media.files.result_folder import ResultFolder
 from ...media.files.spreadsheet_cells import without_formula
+from ...media.files.synced import sync_tree
 from ..data.csv_tables import read_table, split_cell_lines
 from ..data.identities import LABELS_NAME
 from ..data.list_files import one_file
@@ -114,6 +115,7 @@ class CropFolder(ResultFolder):
             if not self.has(LABELS_NAME):  # without a table, training would guess people from the folders
                 self._write_labels([])
             yield
+            sync_tree(self.path)
 
     def add(self, entry: PhotographEntry) -> None:
         """Log that a photograph is finished, so that a later run skips it. Its cropped faces must be saved already."""

@@ -17,10 +17,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from ...media.files.atomic_write import write_atomically
+from ...media.files.synced import make_folders, sync_files
 from ..data.dataset_comparison import FILES, differences
 from ..device import Device
 from ..errors import ConfigError, DatasetError
-from ..json_files import canonical_json, read_document
+from ..json_files import canonical_json, read_document, read_rows, write_rows
 from ..model.checkpoints import (
     STATE_FILE,
     checkpoint_folder,
@@ -113,7 +114,7 @@ class ExpressionRun:
     def _prepare(self, newest: Path | None) -> None:
         facts = self._dataset_facts()
         if newest is None:
-            self.folder.mkdir(parents=True, exist_ok=True)
+            make_folders(self.folder)
             self._write(DATASET_FILE, canonical_json({**facts, FILES: self._faces.census.facts()}))
             self._write(STATS_FILE, b"")
         else:
@@ -124,7 +125,7 @@ class ExpressionRun:
                 ).with_values(expected=expected, got=got)
             self.trainer.restore(load_state(newest))
             rows = [r for r in read_stats(self.folder) if r["images_seen"] <= self.trainer.images_seen]
-            self._write(STATS_FILE, "".join(json.dumps(row) + "\n" for row in rows).encode())
+            write_rows(self.folder / STATS_FILE, rows)
         self._write(CONFIG_FILE, (to_json(self.config) + "\n").encode())
 
     def _write(self, name: str, data: bytes) -> None:
@@ -188,6 +189,7 @@ class ExpressionRun:
         }
         with (self.folder / STATS_FILE).open("a") as file:
             file.write(json.dumps(row) + "\n")
+        sync_files([self.folder / STATS_FILE])
         save_state(folder / STATE_FILE, trainer.state())
         drop_old_states(self.folder)
         self._since, self._since_step = time.monotonic(), trainer.step
@@ -220,5 +222,4 @@ class ExpressionRun:
 
 def read_stats(folder: Path) -> list[dict[str, Any]]:
     """Return the rows of a run's `stats.jsonl`."""
-    path = folder / STATS_FILE
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    return read_rows(folder / STATS_FILE)

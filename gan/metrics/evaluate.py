@@ -11,6 +11,7 @@ import numpy as np
 
 from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically
+from ...media.files.synced import make_folders
 from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.decode_image import RESIZER
 from ..device import Device, full_precision
@@ -125,7 +126,7 @@ def evaluate(
 
 def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
     """Write `evaluation.json` and its charts into `folder`, and return the JSON file's SHA-256."""
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folders(folder)
     document = canonical_json(evaluation.to_json())
     write_atomically(folder / REPORT_FILE, lambda path: path.write_bytes(document))
     histogram_comparison(evaluation.generated, evaluation.unseen, folder / HISTOGRAM_FILE)

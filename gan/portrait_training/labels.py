@@ -21,6 +21,7 @@ from ...media.anonymization.alignment import Placement
 from ...media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
 from ...media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
 from ...media.files.atomic_write import write_file
+from ...media.files.synced import make_folders
 from ..data.datasets import FaceSet, Pixels
 from ..data.face_framing import (
     FACE_CENTRE,
@@ -94,7 +95,7 @@ class PortraitLabels:
     def save(self, run: Path) -> None:
         buffer = io.BytesIO()
         np.savez(buffer, format=FORMAT, **{field.name: getattr(self, field.name) for field in fields(self)})
-        (run / LABELS_FILE).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folders((run / LABELS_FILE).parent, mode=0o700)
         write_file(run / LABELS_FILE, buffer.getvalue())
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ...media.files.locks import FILE_FLAGS, acquire
+from ...media.files.synced import make_folders
 from ..errors import ConfigError
 
 LOCK_FILE: Final = "run.lock"
@@ -22,7 +23,7 @@ def lock_run_folder(folder: Path) -> Iterator[None]:
     Raises:
         ConfigError: another training process is using the folder.
     """
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folders(folder)
     try:
         lock = acquire(folder / LOCK_FILE, FILE_FLAGS, wait=False, mode=0o644)
     except BlockingIOError as error:

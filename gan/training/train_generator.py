@@ -29,7 +29,8 @@ from numpy.typing import NDArray
 from PIL import Image
 
 from ...consensus.enums_and_permissions import StageType
-from ...media.files.atomic_write import write_atomically
+from ...media.files.atomic_write import write_atomically, write_file
+from ...media.files.synced import make_folders, sync_files
 from ..data.dataset_comparison import FILES, describe_split_fault, differences
 from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.decode_image import RESIZER
@@ -39,7 +40,7 @@ from ..device import Device
 from ..errors import ConfigError, PrivacyError
 from ..faces.contact_sheets import sample_grid
 from ..faces.generation import quantize
-from ..json_files import canonical_json, read_document
+from ..json_files import canonical_json, read_document, read_rows, write_rows
 from ..model.checkpoints import (
     CHECKPOINTS,
     GENERATOR_FILE,
@@ -243,18 +244,18 @@ class TrainingRun:
                 return
             if self.config.privacy.active:
                 self._discard_attempt()
-            (self.folder / SAMPLES).mkdir(parents=True, exist_ok=True)
-            (self.folder / STATS_FILE).write_text("")
-            (self.folder / CONFIG_FILE).write_text(to_json(self.config) + "\n")
+            make_folders(self.folder / SAMPLES)
+            write_rows(self.folder / STATS_FILE, ())
+            write_file(self.folder / CONFIG_FILE, f"{to_json(self.config)}\n".encode())
             facts = {**self._dataset_facts(), FILES: self._faces.census.facts()}
-            (self.folder / DATASET_FILE).write_bytes(canonical_json(facts))
+            write_file(self.folder / DATASET_FILE, canonical_json(facts))
             return
         self._check_data()
         self.trainer.restore(load_state(newest))
         if not self.group.leads:
             return
         rows = [row for row in read_stats(self.folder) if row["images_seen"] <= self.trainer.images_seen]
-        (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
+        write_rows(self.folder / STATS_FILE, rows)
 
     def _discard_attempt(self) -> None:
         """Delete the statistics and samples that an aborted earlier run left in this folder.
@@ -349,15 +350,16 @@ class TrainingRun:
         folder = checkpoint_folder(self.folder, seen)
         average = self.trainer.average.module
         save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen)
+        sync_files([self.folder / STATS_FILE])
         save_state(folder / STATE_FILE, self.trainer.state())
         drop_old_states(self.folder)
         samples = self._samples()
         grid = sample_grid(samples, columns=SAMPLE_COLUMNS)
-        (self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png").write_bytes(grid)
+        write_file(self.folder / SAMPLES / f"{seen:0{NAME_DIGITS}d}.png", grid)
         events.write_grid(np.asarray(Image.open(io.BytesIO(grid))), images_seen=seen)
         loss_curves(read_stats(self.folder), self.folder / LOSSES_FILE)
         share = self._collapse.look(samples, images_seen=seen)
-        (folder / VARIETY_FILE).write_bytes(canonical_json({"share_of_real_faces": round(share, 4)}))
+        write_file(folder / VARIETY_FILE, canonical_json({"share_of_real_faces": round(share, 4)}))
 
     def _samples(self) -> Pixels:
         latents = torch.from_numpy(self._sample_latents())
@@ -424,5 +426,4 @@ class TrainingRun:
 
 def read_stats(folder: Path) -> list[dict[str, float]]:
     """Return the rows of a run's `stats.jsonl`."""
-    path = folder / STATS_FILE
-    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+    return read_rows(folder / STATS_FILE)

@@ -20,6 +20,7 @@ from PIL import Image
 
 from ..errors import ConfigError
 from ..files.atomic_write import Durability, write_file
+from ..files.synced import make_folders, sync_files
 from ..reencoding.edit_helpers import encoded
 from .alignment import Array
 from .crop_geometry_and_attributes import SIDE, scaled
@@ -88,7 +89,7 @@ def release_k_anonymous(
     np.add.at(means, person, values / np.bincount(person)[person, None])
     members = group_points(scaled(means), k)
     members = [members[number] for number in rng.permutation(len(members))]  # MDAV begins with the outliers
-    folder.mkdir(parents=True, exist_ok=True)
+    make_folders(folder)
     if warning:
         write_file(folder / WARNING_FILE, f"Warning: {warning}.\n".encode(), replace=False)
     groups = []
@@ -97,6 +98,7 @@ def release_k_anonymous(
         data, face = encoded(Image.fromarray(painted), "PNG"), folder / f"{number:08d}.png"
         write_file(face, marker(data) if marker else data, durability=Durability.NONE, replace=False)
         groups.append(Group(face=face, people=tuple(names[group])))
+    sync_files(group.face for group in groups)
     rows = "".join(f"{group.face.name},{len(group.people)}\n" for group in groups)
     write_file(folder / GROUPS_FILE, f"file,people\n{rows}".encode(), replace=False)
     return tuple(groups)

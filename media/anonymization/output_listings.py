@@ -6,6 +6,9 @@ Each image is appended to both listings before the image itself is written. So e
 is missing from them; at worst they list one that was never written. Both are rewritten in full only before a
 run's first image and at its end, which keeps the cost linear in the number of images.
 
+The record is synced before each image, and the images together at the end. A power cut can therefore leave a listed
+image incomplete, which the next run makes again.
+
 `RecordedFolder.check` compares the whole folder with the record, whatever the run has worked on.
 """
 
@@ -25,7 +28,11 @@ from ..files.file_names import is_system_file
 from ..files.file_sources import FolderSource, Source, read_path
 from ..files.image_finder import FoundImage, is_image
 from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from ..files.short_files import may_be_short
 from ..formats.identification import MAX_FILE_BYTES
+from ..pixels.frames import read_frames
+from ..pixels.limits import ImageRejected
+from ..system.file_access import sync_descriptor
 from .anonymization_json import (
     RECORD_BYTES_MAX,
     RECORD_END,
@@ -107,6 +114,8 @@ class RecordedFolder(ResultFolder):
         with (self.path / RECORD_FILE).open("r+b") as record:
             record.seek(-len(RECORD_END), os.SEEK_END)
             record.write(entry.line(name, is_first=not self.entries) + RECORD_END)
+            record.flush()
+            sync_descriptor(record.fileno())
         self.entries[name] = entry
         with (self.path / SHEET_FILE).open("ab") as sheet:
             sheet.write(figure(name, entry))
@@ -116,6 +125,18 @@ class RecordedFolder(ResultFolder):
             raise TargetExistsError(
                 f"another program has just created {self.path / name}", hint="choose another --out"
             )
+
+    def _discard_if_short(self, name: str) -> None:
+        """Delete a recorded result that a power cut has emptied or shortened. A user's edit still decodes, and stays."""
+        path = self.path / name
+        if not path.is_file() or not may_be_short(path.stat().st_size):
+            return
+        if self.file_hash(name) in {None, self.entries[name].file_hash}:
+            return
+        try:
+            next(read_frames(self._read(name)))
+        except ImageRejected:
+            path.unlink()
 
     def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
         """Overwrite an anonymised image's file with `data` (unless None), and replace its entry in memory.
@@ -153,6 +174,8 @@ class RecordedFolder(ResultFolder):
             )
         self.entries, self.deleted = dict(record.images), dict(record.deleted)
         self.stand_in_sets |= record.stand_in_sets
+        for name in self.entries.keys() & set(FolderSource(self.path).names):
+            self._discard_if_short(name)
         self._forget_missing()
 
     def has_listings(self) -> bool:
@@ -236,6 +259,7 @@ class RecordedFolder(ResultFolder):
         return [name for name in unknown if is_image(files, name)]
 
     def _rewrite(self, sheet_end: bytes = b"") -> None:
+        self.sync()
         files = self._files()
         check = self._compared(files)
         record = AnonymizationRecord(

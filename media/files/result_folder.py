@@ -19,6 +19,7 @@ from .file_sources import read_path
 from .image_finder import FoundImage
 from .locks import FOLDER_FLAGS, acquire
 from .s3_folders import S3Path
+from .synced import make_folders, sync_files
 
 RESULT_GROWTH_MAX: Final = 2
 """The size limit for reading back an output file, as a multiple of the size limit for input images.
@@ -43,7 +44,7 @@ class ResultFolder:
 
         If another process has the lock and `wait` is False, raise TargetExistsError.
         """
-        self.path.mkdir(parents=True, exist_ok=True)
+        make_folders(self.path)
         try:
             held = acquire(self.path, FOLDER_FLAGS, wait=wait)
         except BlockingIOError:
@@ -60,13 +61,13 @@ class ResultFolder:
     def create(self, image: FoundImage, data: bytes, durability: Durability = Durability.CONTENT) -> bool:
         """Write `data` atomically as the output file of `image`. Return False if a file of that name exists.
 
-        The caller must be inside `locked()`.
+        The caller must be inside `locked()`, and must call `sync` before it reports success.
         """
         target = self.path / image.output_name
         if self.has(image.output_name):
             return False
         try:
-            target.parent.mkdir(parents=True, exist_ok=True)
+            make_folders(target.parent)
         except (FileExistsError, NotADirectoryError) as error:
             raise TargetExistsError(
                 f"{target} cannot be written, because a file has the name of its folder",
@@ -75,6 +76,10 @@ class ResultFolder:
         write_file(target, data, durability=durability)
         self._sources[image.output_name] = image.name
         return True
+
+    def sync(self) -> None:
+        """Sync the output files that this command wrote or found, since the user may then delete the originals."""
+        sync_files(self.path / name for name in self._sources)
 
     def is_taken_by_another(self, image: FoundImage) -> bool:
         """Return whether another input image of this run has already taken the output file name that `image` needs."""

@@ -38,6 +38,12 @@ def sync_files(paths: Iterable[Path | str]) -> None:
     _sync_group(files, {os.path.dirname(file) or "." for file in files})
 
 
+def sync_output(path: Path) -> None:
+    """Sync a file whose path the user gave, unless it is a pipe or a device such as `/dev/stdout`."""
+    if path.is_file():
+        sync_files([path.resolve()])
+
+
 def sync_tree(folder: Path) -> None:
     """Sync a folder with everything in it, and its own name. Links inside it are not followed."""
     folders = [str(folder)]

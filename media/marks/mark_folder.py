@@ -108,6 +108,7 @@ def mark_files(
                 failed.append(
                     FailedFile(source=image.name, error=error, is_optional=_is_optional(image, error))
                 )
+        output.sync()
     return MarkReport(files=tuple(files), failed=tuple(failed))
 
 

@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from ...media.files.synced import make_folders
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
@@ -310,7 +311,7 @@ async def save_images(
     named, wanted = await _wanted_images(client, subject, network_id, is_whole_batch=is_whole_batch)
     saved = SavedImages(batch=named, folder=folder)
     key = await _content_key(client, wanted[0][0], opener, network_id)
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folders(folder, mode=0o700)
     first = 0
     for batch, numbers in wanted:
         async for image in open_images(client, batch, key, numbers):

@@ -26,6 +26,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 
 from ....media.files.atomic_write import write_file
+from ....media.files.synced import make_folders
 from ...errors import PrivacyError
 
 FOLDER = "secret"
@@ -112,7 +113,7 @@ class SecretFolder:
 
         Only their owner can read the files. Returns the key.
         """
-        self.path.mkdir(parents=True, exist_ok=True, mode=0o700)
+        make_folders(self.path, mode=0o700)
         for name in (SALT_FILE, KEY_FILE):
             write_file(self.path / name, secrets.token_bytes(KEY_BYTES), mode=0o600)
         return Secret(key=(self.path / KEY_FILE).read_bytes())

@@ -20,6 +20,7 @@ from ...errors import ConfigError, ExplainedError
 from ...files.atomic_write import Durability, write_file
 from ...files.file_sources import read_path
 from ...files.s3_folders import S3Path
+from ...files.synced import make_folders, sync_tree
 from ..anonymization_json import RECORD_BYTES_MAX
 from .decisions import PhotographDecisions, decode_decisions, encode_decisions
 from .result_state import ResultState
@@ -67,7 +68,7 @@ class ReviewFolder:
     @contextmanager
     def opened(self) -> Iterator[None]:
         """Load the reviewer's corrections, and save them when the `with` block ends. Raise FileRejected if invalid."""
-        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folders(self.path, mode=0o700)
         self.given = {} if self.given_file is None else _read(self.given_file)
         saved = self.path / DECISIONS_FILE
         self.saved = _read(saved) if saved.exists() else {}
@@ -75,6 +76,7 @@ class ReviewFolder:
             yield
         finally:
             self.save()
+            sync_tree(self.path)
 
     def match_names(self, names: Iterable[str]) -> None:
         """Assign each of the user's entries to the output file among `names` that it means.
@@ -125,7 +127,7 @@ class ReviewFolder:
     def save_states(self, name: str, states: Sequence[ResultState]) -> None:
         """Save the details of how the latest versions of the output file `name` were made, newest first."""
         content = {"format": STATE_FORMAT, "versions": [state.to_json() for state in states]}
-        durability = Durability.CONTENT if len(states) > 1 else Durability.NONE
+        durability = Durability.NAME if len(states) > 1 else Durability.NONE
         write_file(self._state_file(name), json.dumps(content).encode(), mode=0o600, durability=durability)
 
     def _state_file(self, name: str) -> Path:

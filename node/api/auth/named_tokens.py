@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.base.signing import LedgerKey
+from ....media.system.file_access import sync_folder
 from ...keys.owner_only_files import (
     UnsafePermissions,
     create_private_file,
@@ -155,6 +156,7 @@ class Tokens:
     def drop(self, name: str) -> None:
         """Revoke a named token. Raises `FileNotFoundError` if there is none with that name."""
         self._path(name).unlink()
+        sync_folder(self._path(name).parent)
 
     def _path(self, name: str) -> Path:
         if self._folder is None or not NAME.fullmatch(name):

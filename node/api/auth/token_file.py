@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ....consensus.base.exit_codes import CodedError
+from ....media.files.synced import make_folders
 from ...keys.owner_only_files import create_private_file, read_private_file
 
 TOKEN_BYTES: Final = 32
@@ -35,7 +36,7 @@ def load_or_create_token(path: Path) -> str:
         OSError: the file cannot be read or created.
     """
     if not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True)
+        make_folders(path.parent)
         with contextlib.suppress(FileExistsError):  # another process created it first; use that token
             create_private_file(path, secrets.token_hex(TOKEN_BYTES).encode() + b"\n")
     content = read_private_file(path, max_bytes=TOKEN_FILE_BYTES_MAX)

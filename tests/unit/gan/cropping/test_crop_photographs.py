@@ -18,6 +18,7 @@ from facechain.media.anonymization.detection import FaceSearch, Findings, yunet
 from facechain.media.errors import TargetExistsError
 from support.commands import output
 from support.photographs import BOX, DETECTOR, drawn_faces, file_of, scene
+from support.sync_log import SyncLog
 
 OPTIONS = CropOptions()
 
@@ -346,3 +347,10 @@ def test_the_command_reads_an_archive_and_goes_on_after_a_damaged_file(out, tmp_
     assert [item["image"] for item in result["failed"]] == [f"{archive}/Ann/a.png"]
     shutil.rmtree(out / "group")
     assert people_in(out) == {"single/Ann/b__c.png-1.png": "ann"}
+
+
+def test_crops_are_on_disk_when_the_run_ends(photos, out, crop, tmp_path, monkeypatch):
+    save(photos, {"trip/a.png": photograph(1)})
+    log = SyncLog(tmp_path, monkeypatch)
+    crop()
+    assert log.at_risk(out) == []

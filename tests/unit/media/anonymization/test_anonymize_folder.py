@@ -18,6 +18,7 @@ from facechain.media.anonymization.anonymization_json import AnonymizationRecord
 from facechain.media.errors import FileRejected, TargetExistsError
 from support import marking
 from support.photographs import DETECTOR, file_of, opened, scene
+from support.sync_log import SyncLog
 
 PHOTO = file_of(scene(240, 180, (90, 50, 60)))
 FILES = {
@@ -251,3 +252,28 @@ def test_only_images_with_a_face_are_marked_and_one_that_cannot_be_is_not_writte
     }
     assert marked == {'<b>"ü#.png': (True, True), "view.jpg": (False, False)}
     assert not (tmp_path / "out" / "old.bmp").exists()
+
+
+def test_results_are_on_disk_when_the_run_ends(photos, tmp_path, monkeypatch):
+    log = SyncLog(tmp_path, monkeypatch)
+    anonymize_files(photos, tmp_path / "new/out", DETECTOR)
+    assert log.at_risk(tmp_path / "new") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [0, 1_024])
+def test_results_that_a_power_cut_shortened_are_made_again(photos, tmp_path, size):
+    out = tmp_path / "out"
+    results = [file.result for file in anonymize_files(photos, out, DETECTOR).files]
+    for path in results:
+        path.write_bytes(path.read_bytes()[:size])
+    assert [file.result for file in anonymize_files(photos, out, DETECTOR).files] == results
+    assert [opened(path.read_bytes()).size for path in results] == [(240, 180)] * 2
+
+
+def test_edited_result_of_a_round_size_is_kept(photos, tmp_path):
+    anonymize_files(photos, tmp_path / "out", DETECTOR)
+    edited = file_of(scene(64, 64), "JPEG").ljust(2**14, b"\0")
+    (tmp_path / "out/view.jpg").write_bytes(edited)
+    anonymize_files(photos, tmp_path / "out", DETECTOR)
+    assert (tmp_path / "out/view.jpg").read_bytes() == edited

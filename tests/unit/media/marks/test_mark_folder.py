@@ -17,6 +17,7 @@ from facechain.media.pixels.pixel_hashing import decode_image
 from facechain.media.watermark.registration_code import NUMBERING_FILE, Numbering, split_code, watermark_code
 from support.marking import chain, picture
 from support.portrait import portrait_file
+from support.sync_log import SyncLog
 
 
 @pytest.fixture
@@ -139,3 +140,10 @@ def test_runs_that_start_together_draw_different_numbers_of_one_seed(marker, tmp
         list(pool.map(lambda path: mark_files([path], tmp_path / "out", marker, watermark=True), sources))
     numbering = Numbering.decode((tmp_path / "out" / NUMBERING_FILE).read_bytes())
     assert sorted(numbering.numbers.values()) == list(range(16))
+
+
+def test_marked_copies_are_on_disk_when_the_run_ends(marker, tmp_path, monkeypatch):
+    put(tmp_path / "in/trip/a.png", picture())
+    log = SyncLog(tmp_path, monkeypatch)
+    mark_files([tmp_path / "in"], tmp_path / "out", marker)
+    assert log.at_risk(tmp_path / "out") == []
