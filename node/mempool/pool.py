@@ -9,8 +9,8 @@ Eviction takes the highest sequence number of the author who uses the most bytes
 at least as much as the new statement's author would. If nothing can be evicted, `MempoolFull` says how long
 to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
 
-One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id`, `of_author`
-and iteration.
+One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id`, `of_author`,
+`offered_sequence` and iteration.
 """
 
 from __future__ import annotations
@@ -74,6 +74,8 @@ class Mempool:
         self._stalled: dict[bytes, int] = {}
         """Maps the hash of each statement that refers to a missing one to the height at which it began to wait."""
         self._drops: dict[bytes, Drop] = {}
+        self._offered: dict[bytes, int] = {}
+        """The next sequence number of each author seen so far. Authors need a role, which bounds their number."""
 
     # Queries
 
@@ -114,6 +116,17 @@ class Mempool:
         """Return the sequence number that the author's next statement must have."""
         queue = self._authors.get(author)
         return queue.following if queue else tip.state.next_sequence(author)
+
+    def offered_sequence(self, author: bytes) -> int:
+        """Return the author's next sequence number as of the last complete change, or 0 for an author not seen yet.
+
+        Other threads must use this instead of `next_sequence`. Their snapshot of the chain may lack a block whose
+        statements have already left the pool, and a reorganisation empties the pool for a moment.
+        """
+        return self._offered.get(author, 0)
+
+    def _offer_sequences(self, authors: Iterable[bytes], tip: TipState) -> None:
+        self._offered.update({author: self.next_sequence(author, tip) for author in authors})
 
     # Admission
 
@@ -157,7 +170,9 @@ class Mempool:
         known = self._by_id.get(statement.id)
         if known is not None:
             return Admitted(statement=known.statement, known=True)
-        return self._admit(item, tip, lambda size: self._evictions_for(statement.author, size))
+        admitted = self._admit(item, tip, lambda size: self._evictions_for(statement.author, size))
+        self._offer_sequences((statement.author, *(drop.author for drop in admitted.evicted)), tip)
+        return admitted
 
     def _admit(
         self, item: Statement | CheckedStatement, tip: TipState, room: Callable[[int], tuple[PoolEntry, ...]]
@@ -285,7 +300,9 @@ class Mempool:
     def restore(self, statements: Iterable[Statement], tip: TipState) -> tuple[Drop, ...]:
         """Put statements from disk, sorted by sequence number, back into the mempool. Return why any were rejected."""
         self._check_tip(tip)
-        return self._readmit(statements, tip)
+        drops = self._readmit(statements, tip)
+        self._offer_sequences(self._authors, tip)
+        return drops
 
     # Following the chain
 
@@ -303,7 +320,8 @@ class Mempool:
         The blocks may be in any order. `now`, in monotonic seconds, is used to measure the confirmation rate.
         """
         self._tip_hash = tip.hash
-        confirmed = {item.id for block in connected for item in block.body.statements}
+        confirmed = {item.id: item.author for block in connected for item in block.body.statements}
+        affected = {*self._authors, *confirmed.values()}
         gone = sorted(disconnected, key=lambda block: block.header.height)
         returned, drops = self._returned(gone, confirmed, tip)
         for queue in self._authors.values():
@@ -313,11 +331,13 @@ class Mempool:
         self._forget_empty()
         if gone:
             drops += self._rebuild(returned, tip)
+            affected.update(self._offered, self._authors)
         for queue in self._authors.values():
             drops += self._drop_invalid(queue, tip)
         self._forget_empty()
         alive = {queue.entries[0].statement.leaf for queue in self._authors.values()}
         self._stalled = {leaf: height for leaf, height in self._stalled.items() if leaf in alive}
+        self._offer_sequences(affected, tip)
         return tuple(drops)
 
     def _returned(
@@ -346,7 +366,9 @@ class Mempool:
             returned.append(item)
         return returned, lost
 
-    def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: TipState) -> Iterator[Drop]:
+    def _remove_confirmed(
+        self, queue: AuthorQueue, confirmed: Collection[bytes], tip: TipState
+    ) -> Iterator[Drop]:
         """Remove from one author's queue the statements whose sequence numbers have been used by mined statements.
 
         If a removed statement is not itself among the mined ones (`confirmed`), a record of its loss is

@@ -250,16 +250,13 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
     """
     author, root = path_hash(request, "author"), path_hash(request, "root")
     context = context_of(request)
-    sealed = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
-    pool = context.node.pool
+    # The mempool is read first, so that a batch which is mined in between is not missed.
     waiting = [
         item.id
-        for item in (pool.get(leaf) for leaf in pool.leaves())
-        if item is not None
-        and item.author == author
-        and item.header.batch is not None
-        and item.header.batch.records_root == root
+        for item in context.node.pool.of_author(author)
+        if item.header.batch is not None and item.header.batch.records_root == root
     ]
+    sealed = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
     ids = list(dict.fromkeys([*sealed, *waiting]))
     return web.json_response(ids_view(ids, BATCHES_BY_ROOT_MAX))
 

@@ -21,7 +21,6 @@ from ...image_store.comparison_thumbnails import References
 from ...image_store.on_demand import FetchBusy, OnDemandFetcher
 from ...index.stale_statements import StaleStatements
 from ...index.stale_withdrawals import StaleWithdrawals
-from ...mempool import TipState
 from ...proofs.absence import AbsenceProver
 from ...proofs.proof_file_builder import ProofFiles
 from ...proofs.role_and_header_proofs import HeaderProver
@@ -252,8 +251,7 @@ class ApiContext:
 
     def next_sequence(self, author: bytes, snapshot: ChainSnapshot) -> int:
         """Return the sequence number that the author's next statement needs to enter the mempool."""
-        tip = TipState(height=snapshot.height, hash=snapshot.tip.hash, state=snapshot.state)
-        return self.node.pool.next_sequence(author, tip)
+        return max(snapshot.state.next_sequence(author), self.node.pool.offered_sequence(author))
 
     def pooled_batches(self, *, public: bool = True) -> list[bytes]:
         """Return the encoded image batches in the mempool: the public ones, or the private ones if `public` is False."""
