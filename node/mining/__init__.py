@@ -10,7 +10,7 @@ empty *heartbeat* block is due. It abandons a search as soon as the tip changes.
 producers stagger their starts in an order derived from the tip's hash (:mod:`.staggered_start`).
 They also keep to the block interval, so that the difficulty stays low (:mod:`.pacing`).
 
-The search runs in low-priority child processes, so that it cannot stall the node's event loop.
+The search runs in child processes, so that it cannot stall the node's event loop.
 :mod:`.worker_pool` divides the nonce space among them, restarts them and checks their results. Each process
 (:mod:`.worker`) starts with a plain `hashlib` loop (:mod:`.hashlib_nonce_search`), and may switch to a faster backend
 (:mod:`.backends`): machine code generated with LLVM, or a CUDA kernel. If that fails to compile, it continues

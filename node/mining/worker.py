@@ -1,11 +1,11 @@
 """A mining worker process, which reads jobs from standard input and writes reports to standard output.
 
-Run it as `python -m facechain.node.mining.worker [BACKEND]`. It starts searching with `hashlib` and imports
+Run it as `python -m facechain.node.mining.worker [BACKEND] [--keep-priority]`. It starts searching with `hashlib` and imports
 only the standard library. If a faster backend was requested, a thread compiles it once the search has run for
 a while; if that fails, the worker stays with `hashlib`.
 
-The worker searches in short chunks and checks for a new job after each. It lowers its own priority, leaves
-Ctrl-C to its parent, and exits when standard input closes, so it never outlives the parent. Jobs and reports
+The worker searches in short chunks and checks for a new job after each. By default it lowers its priority. It leaves
+Ctrl-C to its parent and exits when standard input closes, so it never outlives the parent. Jobs and reports
 have fixed sizes, except for the text of a backend failure.
 """
 
@@ -45,6 +45,8 @@ The error message follows such a report as UTF-8, and the report's nonce field h
 FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
 """The `nice` increment of a worker process, so that mining yields to all other work on the machine."""
+KEEP_PRIORITY: Final = "--keep-priority"
+"""The argument with which a worker runs at the priority of its node."""
 CHUNK_SECONDS: Final = 0.03
 """Seconds that a mining worker should search between two checks for a new job from its parent process."""
 CHUNK_NONCES: Final = (256, 2**30)
@@ -207,8 +209,10 @@ def speed_up(worker: Worker, backend: MiningBackend) -> None:
 def main(arguments: Sequence[str] = ()) -> None:
     """Run a worker process until its standard input closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    lower_priority(NICENESS)
-    worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *map(MiningBackend, arguments))
+    if KEEP_PRIORITY not in arguments:
+        lower_priority(NICENESS)
+    backend = [MiningBackend(name) for name in arguments if name != KEEP_PRIORITY]
+    worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *backend)
     try:
         worker.run()
     except BrokenPipeError:

@@ -18,7 +18,7 @@ from typing import Final, Self
 
 from .backends import MiningBackend, compiler_folder, resolve_backend
 from .hashlib_nonce_search import NONCE_SPACE
-from .worker import FAILURE, JOB, REPORT, STOP, MiningJob, WorkerReport
+from .worker import FAILURE, JOB, KEEP_PRIORITY, REPORT, STOP, MiningJob, WorkerReport
 
 log = logging.getLogger(__name__)
 
@@ -72,8 +72,13 @@ class _Slot:
 class MiningWorkerPool:
     """A pool of worker processes that search for nonces. Use it as an async context manager to start and stop it."""
 
-    def __init__(self, count: int, backend: MiningBackend = MiningBackend.HASHLIB) -> None:
+    def __init__(
+        self, count: int, backend: MiningBackend = MiningBackend.HASHLIB, *, is_paced: bool = False
+    ) -> None:
         """Configure the pool without starting it.
+
+        Workers yield to other programs, except for the first one of a miner that `is_paced`. That miner needs about a
+        second of one core for a block. At a low priority, a busy machine would make each block take ten times as long.
 
         Raises ValueError unless `count` is 1 to `WORKERS_MAX`, and ModuleNotFoundError if the backend is not
         installed.
@@ -81,6 +86,7 @@ class MiningWorkerPool:
         if not 1 <= count <= WORKERS_MAX:
             raise ValueError(f"the number of mining workers must be 1 to {WORKERS_MAX}, not {count}")
         self._slots = [_Slot(index, count) for index in range(count)]
+        self._is_paced = is_paced
         self.backend = resolve_backend(backend)
         self._is_explicit = backend is not MiningBackend.AUTO
         self.backend_failure: str | None = None
@@ -243,6 +249,8 @@ class MiningWorkerPool:
             # Workers skip site-packages (-S) to start quickly, so they are told where the compiler is.
             folders.append(str(compiler_folder(self.backend)))
             arguments.append(self.backend.value)
+        if self._is_paced and slot.index == 0:
+            arguments.append(KEEP_PRIORITY)
         environment["PYTHONPATH"] = os.pathsep.join(folders)
         slot.process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-S", "-m", MODULE, *arguments),
