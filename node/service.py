@@ -45,7 +45,7 @@ from .mempool import Drop, Mempool, Submission
 from .mining.backends import backend_from_setting
 from .mining.catch_up import CatchUp, PeerProgress
 from .mining.controller import MinerController, MiningSituation, mining_situation
-from .mining.pacing import CONFIRMING_BLOCKS
+from .mining.pacing import CONFIRMING_BLOCKS, needs_pacing
 from .mining.recent_peers import RecentPeers
 from .mining.staggered_start import has_mined_recent_blocks
 from .mining.worker_pool import MiningWorkerPool
@@ -139,7 +139,9 @@ class Node:
         self.workers = None
         if config.mine and keys.mining:
             self.workers = MiningWorkerPool(
-                config.mining_workers, backend_from_setting(config.mining_backend)
+                config.mining_workers,
+                backend_from_setting(config.mining_backend),
+                is_paced=config.mining_pacing and needs_pacing(chain.params),
             )
         self.miner = self._build_miner()
         self._recent_peers = RecentPeers(config.data_dir)
@@ -557,6 +559,7 @@ class Node:
                 ping_ms=_milliseconds(link.connection.session.round_trip_seconds),
                 announces_with_leaves=self.hub.sync.announces_with_leaves(link.id),
                 pruned_below=self.hub.sync.pruned_below(link.id),
+                split=self.hub.work.splits.split_from(*self.hub.sync.chain_of(link.id)),
             )
             for link in self.hub.links.values()
         ]

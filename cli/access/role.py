@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -23,7 +24,7 @@ from ..common.options import (
 from ..common.output import columns, emit, say
 from ..common.submit_statement import Signing, statement_options
 from ..common.trusted_network import trusted_network
-from ..errors import ExitCode, UsageError
+from ..errors import CommandError, ExitCode, UsageError
 from ..help_pages import USUAL, SectionedCommand
 from .decisions import checked, submit_all, warn
 from .stolen_key import describe_reinstatement, revoke_stolen, trace
@@ -149,6 +150,7 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
     from ...consensus.enums_and_permissions import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal
     from ...consensus.statement import ABSENT
+    from ...node.client.administering.role_checks import check_quorum
 
     payload = RoleProposal(
         action=RoleAction.QUORUM,
@@ -160,6 +162,8 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
         quorum=number,
     )
     signing.submit("proposal", Kind.ROLE_PROPOSAL, checked(payload))
+    with suppress(CommandError):  # the proposal was accepted, so the command has succeeded
+        warn(signing.ask(partial(check_quorum, proposed=[payload])))
 
 
 @role.command(epilog=examples("facechain role approve 9d3e…01 --key bob --wait 1"))
@@ -180,6 +184,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
         warn(signing.ask(partial(role_checks.check_proposer, proposal=proposal, force=force)))
         check_approval(proposal, api=signing.api, data_dir=signing.data_dir)
         warn(signing.ask(partial(role_checks.check_approval, proposal=proposal)))
+    warn(signing.ask(partial(role_checks.check_quorum, approved=proposals)))
     if more:
         return submit_all(
             signing, [(f"approve {item.hex()[:16]}", RoleApproval(proposal=item)) for item in proposals]
@@ -257,6 +262,7 @@ def prove(
 
     The proof is then checked as `facechain verify` would, against the headers in the data directory.
     """
+    from ...media.files.synced import sync_files
     from ...node.client.auditing.trust.role_proof import fetch_with_headers
     from ...node.client.auditing.trust.trust_store import TrustStore
     from ..output_formatting.role_proof import judge
@@ -272,6 +278,8 @@ def prove(
         )
     answer = judge(file, height=height, trusted=trusted, headers=headers, must_vouch=True)
     out.write_bytes(file.encode())
+    if out.is_file():  # it may be a pipe
+        sync_files([out.resolve()])
     emit({**answer.json(), "file": str(out)}, as_json=as_json, lines=[*answer.lines(), f"wrote {out}"])
 
 

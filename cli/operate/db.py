@@ -33,7 +33,7 @@ def db() -> None:
     type=click.IntRange(0, 4),
     default=3,
     help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies, signatures and image files, 3 "
-    "indexes, undo data and state, and 4 replays all blocks.",
+    "indexes, the catalogue, undo data and state, and 4 replays all blocks.",
 )
 @maintained_data_dir_option
 @json_option

@@ -59,10 +59,12 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
         examine_owner,
         examine_start,
     )
+    from ...node.maintenance.doctor_image_checks import examine_image_files
     from ...node.maintenance.find_and_stop_node import process_using_store
 
     try:
         findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
+        findings += examine_image_files(settings.layout)
         user = process_using_store(settings.layout.store)
     except PermissionError:
         if findings := list(examine_owner(settings)):
@@ -75,15 +77,22 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
 
 
 def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
-    """Compare the recorded votes with the chain of a node that is not running."""
+    """Compare the recorded votes with the chain of a node that is not running, and check its quorum."""
+    from ...consensus.base.errors import ConsensusError
     from ...node.client.witnessing.lost_votes import stored_refusals
     from ...node.maintenance.doctor_checks import warning
     from ...node.maintenance.errors import MaintenanceRefused
     from ...node.maintenance.stored_chain import stored_chain
+    from ...node.settings.quorum_advice import minority_warning
     from ...node.store.errors import StoreError
 
-    with suppress(MaintenanceRefused, StoreError, OSError), stored_chain(layout, is_exclusive=False) as chain:
-        return [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
+    with (
+        suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),
+        stored_chain(layout, is_exclusive=False) as chain,
+    ):
+        votes = [warning("votes", *refusal) for refusal in stored_refusals(layout, chain)]
+        quorum = minority_warning(chain.quorum, len(chain.administrators), chain.version)
+        return votes if quorum is None else [*votes, warning("quorum", *quorum)]
     return []
 
 
@@ -101,7 +110,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         problem,
     )
     from ...node.maintenance.doctor_peer_versions import examine_peer_versions
-    from ...node.maintenance.doctor_quorum_checks import examine_decisions
+    from ...node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
     from ...node.maintenance.doctor_status_checks import examine_status
     from ...node.maintenance.find_and_stop_node import api_address
     from ...node.mining.single_server import is_single_server
@@ -123,6 +132,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     yield good("node", f"{user} is running, at height {status['height']}")
     for description, remedy in status_problems(status):
         yield problem("node", description, remedy)
+    yield from examine_splits(peers["peers"])
     yield from examine_status(status)
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
@@ -131,7 +141,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
     else:
         yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     if checkpoints:
-        yield from examine_decisions(proposals, checkpoints[0])
+        yield from examine_decisions(proposals, checkpoints[0], status["block_version"])
         yield from ask_node(api, settings.layout, _examine_proofs_and_protocol)
     yield from examine_peer_versions(status, peers["peers"])
     is_single = is_single_server(status, has_named_peers=bool(peers["named"]))

@@ -234,6 +234,8 @@ FIELDS: Final[Mapping[str, Mapping[str, str]]] = {
         "peers.kind": "`inbound`, or the reason why this node connected.",
         "peers.announces_with_leaves": "The peer was asked to announce blocks at once, with their leaves.",
         "peers.pruned_below": "The peer has no block bodies below this height.",
+        "peers.split": "Set if the peer follows a branch that this node will not switch to. `fork_height` is the last "
+        "common block, if known. `final_height` is a block that a quorum has made final there, in conflict with this chain.",
         "named": "The peers that the operator added.",
     },
     "post_images": {

@@ -215,9 +215,10 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             checkpoint=maybe(_BLOCK_NAME),
             missing_files=maybe(
                 record(
-                    "lost", "lost_labels", "lost_label_batches",
+                    "lost", "lost_labels", "lost_label_batches", "lost_label_files", "labels_elsewhere",
                     count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT, lost=NUMBER,
-                    lost_labels=NUMBER, lost_label_batches=some(HEX),
+                    lost_labels=NUMBER, lost_label_batches=some(HEX), lost_label_files=some(HEX),
+                    labels_elsewhere=NUMBER,
                 )
             ),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
@@ -522,6 +523,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                     ping_ms=maybe(REAL),
                     announces_with_leaves=FLAG,
                     pruned_below=NUMBER,
+                    split=maybe(record(fork_height=maybe(NUMBER), final_height=maybe(NUMBER))),
                 )
             ),
             named=some(record(peer=TEXT, connected=FLAG, failures=NUMBER)),

@@ -214,6 +214,7 @@ class ChainState(ChainReading):
         self.checkpoint_height = marks.checkpoint
         self.pruned_below = marks.pruned_below
         self.base_height = marks.base
+        self._keep_final_votes()
 
     @property
     def lowest_fork(self) -> int:
@@ -239,6 +240,10 @@ class ChainState(ChainReading):
         """
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
+
+    def _keep_final_votes(self, mined: Iterable[Statement] = ()) -> None:
+        if 0 < (height := self.checkpoint_height) <= self.tree.tip.height:
+            self.votes.on_accepted((height, self.tree.active[height].hash), mined)
 
     # Headers and bodies. These methods are cheap and run on the thread that changes the tree.
 
@@ -454,6 +459,8 @@ class ChainState(ChainReading):
         self.schedule = done.schedule
         self.votes.on_connected(done.votes, done.administrators, done.quorum)
         self.take_votes(())
+        if done.votes:
+            self._keep_final_votes(done.votes)
         for block in done.connected:
             self.waiting.drop(block.hash)
         self._refuse_unauthorized([self.tree.nodes[block.hash] for block in done.connected])

@@ -58,6 +58,8 @@ class CheckpointVotes:
         """All known checkpoint votes, keyed by their Merkle leaf hash, which is how peers request a statement."""
         self.final: BlockPlace | None = None
         """The highest block for which a quorum of the current administrators is known to have voted."""
+        self._accepted: dict[bytes, Statement] = {}
+        """The votes for this node's own final block, by leaf hash. They show a peer on another branch the conflict."""
 
     def load(self, chain: ChainReader, state: StateView) -> None:
         """Reload the checkpoint votes that still matter from the stored blocks, at start-up.
@@ -85,6 +87,26 @@ class CheckpointVotes:
             # Peers can supply the votes, and the node works without them.
             _log.warning("could not read all checkpoint votes from stored blocks: %s", error)
         self.on_connected(collected, state.administrators(), state.quorum())
+
+    def on_accepted(self, place: BlockPlace, mined: Iterable[Statement] = ()) -> None:
+        """Keep the votes for this node's final block, however many votes for higher blocks of other branches follow."""
+        payload = Checkpoint(height=place[0], block_hash=place[1]).encode()
+        votes = (*self._accepted.values(), *mined, *self.known())
+        by_author = {vote.author: vote for vote in votes if vote.payload == payload}
+        self._accepted = {vote.leaf: vote for vote in by_author.values()}
+
+    def is_authentic(self, vote: Statement) -> bool:
+        """Return whether a statement is a vote with the valid signature of a current administrator."""
+        return vote.author in self._administrators and _place(vote) is not None and self._is_signed(vote)
+
+    def with_quorum(self, more: Iterable[Statement]) -> frozenset[BlockPlace]:
+        """Return the blocks that the known votes and `more` make final on their own branch.
+
+        That takes the network's quorum, even if it is no majority. The caller has verified the signatures.
+        """
+        cast = {(_place(vote), vote.author) for vote in (*self.known(), *more)}
+        voters = Counter(place for place, author in cast if place and author in self._administrators)
+        return frozenset(place for place, count in voters.items() if count >= self._quorum)
 
     def on_connected(
         self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None
@@ -158,17 +180,17 @@ class CheckpointVotes:
 
     def get(self, leaf: bytes) -> Statement | None:
         """Return the checkpoint vote whose statement has this Merkle leaf hash, or None if it is unknown."""
-        return self._by_leaf.get(leaf)
+        return self._by_leaf.get(leaf) or self._accepted.get(leaf)
 
     def known(self) -> tuple[Statement, ...]:
         """Return the remembered votes, for blocks of any branch. Any thread may call this."""
         return tuple(self._by_leaf.values())
 
     def told(self) -> tuple[bytes, ...]:
-        """Return the hashes of the votes for the highest block that has a quorum, for announcing them to peers."""
-        if self.final is None:
-            return ()
-        return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)
+        """Return the hashes of the votes to announce: for the highest block with a quorum, and for this node's final one."""
+        final = self.final
+        highest = [kept[final].leaf for kept in self._votes.values() if final is not None and final in kept]
+        return tuple(dict.fromkeys((*highest, *self._accepted)))
 
 
 def encode_votes(votes: Iterable[Statement], place: BlockPlace) -> bytes | None:

@@ -1,16 +1,17 @@
 """Checks the votes of the network's administrators, for `facechain doctor`.
 
-It warns if one lost key would leave too few administrators to decide anything, or if a proposal has been waiting
-for too long. It never recommends a proposal that may be a thief's.
+It reports a quorum that is no majority or that one lost key would put out of reach, peers whose final blocks conflict
+with this node's, and proposals that have waited too long. It never recommends a proposal that may be a thief's.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from ..settings.network_presets import RECOMMENDED_VERSION
-from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, warning
+from ..settings.quorum_advice import minority_warning
+from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS
 """`facechain doctor` warns about a proposal that still lacks enough administrators' approvals after this many blocks."""
@@ -33,20 +34,49 @@ def examine_protocol(version: int, scheduled: tuple[int, int] | None) -> DoctorF
     )
 
 
+def examine_quorum(quorum: int, administrators: int, version: int) -> Iterator[DoctorFinding]:
+    """Check that the quorum is a majority, and can do without one key. `version` is the protocol version in force."""
+    if found := minority_warning(quorum, administrators, version):
+        yield warning("quorum", *found)
+    elif quorum >= administrators > 1:
+        yield warning(
+            "quorum",
+            f"{quorum} of {administrators}, so one lost key ends all grants and checkpoints",
+            "add an administrator with: facechain role propose admin KEY --grant",
+        )
+
+
+def examine_splits(peers: Iterable[Mapping[str, Any]]) -> Iterator[DoctorFinding]:
+    """Report the peers of `GET /v1/peers` that follow another branch. Nodes up to release 0.8.0 name none."""
+    for peer in peers:
+        if not (split := peer.get("split")):
+            continue
+        name, fork = f"peer {peer['address']} ({peer['node_key'][:16]})", split["fork_height"]
+        branch = "another branch" if fork is None else f"a branch that forks off after block {fork}"
+        cure = (
+            "agree with its operator which chain is right; stop the node that has the wrong one, and run there: "
+            f"facechain db rollback --to {'HEIGHT' if fork is None else fork} --refuse"
+        )
+        if split["final_height"] is None:
+            yield warning("fork", f"{name} follows {branch}, too far back for this node to switch", cure)
+            continue
+        yield problem(
+            "fork",
+            f"{name} has conflicting final blocks: its block {split['final_height']} is final on {branch}, "
+            "so neither node follows the other",
+            f"{cure} --force" + ("; `facechain doctor` on the peer names the height" if fork is None else ""),
+        )
+
+
 def examine_decisions(
-    proposals: Mapping[str, Any], checkpoints: Mapping[str, Any]
+    proposals: Mapping[str, Any], checkpoints: Mapping[str, Any], version: int = RECOMMENDED_VERSION
 ) -> Iterator[DoctorFinding]:
     """Check the quorum and the open role proposals.
 
-    The arguments are a running node's answers to `GET /v1/proposals` and `GET /v1/checkpoints`.
+    The arguments are a running node's answers to `GET /v1/proposals` and `GET /v1/checkpoints`, and its protocol version.
     """
     administrators, quorum = set(checkpoints["administrators"]), checkpoints["quorum"]
-    if quorum >= len(administrators) > 1:
-        yield warning(
-            "quorum",
-            f"{quorum} of {len(administrators)}, so one lost key ends all grants and checkpoints",
-            "add an administrator with: facechain role propose admin KEY --grant",
-        )
+    yield from examine_quorum(quorum, len(administrators), version)
 
     def waiting(what: str, item: Mapping[str, Any], cure: str, first: str) -> DoctorFinding:
         blocks, missing = checkpoints["height"] - item["height"], administrators - set(item["approvals"])

@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 
+from ...consensus.params import Genesis
 from ...consensus.state import StateView
 from ..index.chain_index import ChainReader
 from ..settings.data_dir import DataDir
-from ..store.meta_keys import NETWORK_KEY
+from ..store.meta_keys import GENESIS_KEY, NETWORK_KEY
 from ..store.schema import Table
 from .open_store import ReadOnlyStore, exclusive_access
 
@@ -23,6 +24,9 @@ class StoredChain:
     final_height: int
     """The height of the newest checkpoint, or 0 if there is none."""
     administrators: tuple[bytes, ...]
+    quorum: int = 1
+    version: int = 1
+    """The protocol version of the next block."""
     block_hash: Callable[[int], bytes | None]
 
 
@@ -41,5 +45,7 @@ def stored_chain(layout: DataDir, *, is_exclusive: bool = True) -> Iterator[Stor
             height=reader.count(Table.ACTIVE) - 1,
             final_height=0 if checkpoint is None else checkpoint[0],
             administrators=tuple(state.administrators()),
+            quorum=state.quorum() or Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"").params.quorum,
+            version=state.schedule().version_at(reader.count(Table.ACTIVE)),
             block_hash=ChainReader(reader).block_hash,
         )

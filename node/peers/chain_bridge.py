@@ -29,6 +29,7 @@ from .equivocation_watch import EquivocationWatch
 from .peer_link_and_send_queue import PeerLink
 from .received_block_and_statement_queue import Backlog
 from .recent_statements import RecentStatements
+from .split_watch import SplitWatch
 
 ADMIT_GROUP = 256
 """Maximum number of statements passed to the mempool in one call."""
@@ -91,6 +92,7 @@ class ChainBridge:
         self.equivocations = EquivocationWatch(
             chain=runner.chain, pool=runner.mempool.pool, found=sync.equivocations, now_ms=clock_ms
         )
+        self.splits = SplitWatch(runner.chain)
         self.on_admitted: Callable[[], None] = lambda: None
         """Callback that is called when statements from peers have entered the mempool."""
         runner.moved.subscribe(self._on_update)
@@ -153,6 +155,7 @@ class ChainBridge:
                 _log.debug("statement %s: %s", statement.id.hex(), error)
         self._on_relayed(results)
         refused = [(statement, error) for statement, error in results if error is not None]
+        await self.splits.on_refused(statement for statement, _ in refused)
         if not self._sync.is_behind():
             votes = await self._take_votes(refused)
             refused = [item for item in refused if item[0] not in votes]

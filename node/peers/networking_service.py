@@ -184,6 +184,7 @@ def _open_image_folders(config: NodeConfig, runner: ChainRunner) -> ImageFolders
     )
     return replace(
         folders,
+        keys=config.layout.keys,
         hidden=WithheldFiles(runner.chain, config.layout.hidden_pictures, held=folders),
         references=References(config.layout.references, quota_bytes=config.references_mib * 2**20),
     )

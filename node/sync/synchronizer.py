@@ -27,6 +27,7 @@ from collections.abc import Iterable, Sequence
 
 from ...consensus.base.errors import RuleViolation, Temporary
 from ...consensus.block import Block, SealedHeader
+from ...consensus.chain import HeaderNode
 from ...consensus.statement import Statement
 from ..wire.limits import MAX_BODY_LEAVES
 from ..wire.messages import (
@@ -159,6 +160,11 @@ class Synchronizer:
         """Return the height of the best block that a peer is known to have, or 0 if none is known."""
         state = self._peers.get(peer)
         return 0 if state is None or state.best is None else state.best.height
+
+    def chain_of(self, peer: PeerId) -> tuple[bytes, HeaderNode | None]:
+        """Return the hash of the tip that a peer has reported, or no bytes, and the best header that it is known to have."""
+        state = self._peers.get(peer)
+        return (b"", None) if state is None else (state.tip_hash, state.best)
 
     def has_status(self, peer: PeerId) -> bool:
         """Return whether a peer has reported the tip of its chain."""

@@ -19,7 +19,9 @@ from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES, search
 from facechain.node.mining.llvm_search import CompiledSearch
 from facechain.node.mining.worker import NICENESS, speed_up
 from facechain.node.mining.worker_pool import IMPORT_ROOT, MinerBroken, MiningWorkerPool, WorkersBusy
+from support.chain import STRANGER, make_genesis
 from support.deadline import eventually, wait_until
+from support.live import live_node
 
 PREFIX = bytes(range(PREFIX_BYTES))
 EASY, HARD = 2**244, 1
@@ -115,6 +117,20 @@ async def test_workers_give_way_and_ignore_ctrl_c(workers: MiningWorkerPool) -> 
     await eventually(lambda: workers.hashes_total > before, seconds=SECONDS, what="more progress")
     assert workers.restarts_total == 0
     await cancel(task)
+
+
+async def test_first_worker_of_a_paced_node_keeps_its_priority(tmp_path) -> None:
+    genesis, own = make_genesis(spacing_ms=60_000), os.getpriority(os.PRIO_PROCESS, 0)
+    # The key has no role, so the node gives its workers no job of its own.
+    async with live_node(
+        tmp_path, genesis, mining=STRANGER, mining_workers=2, mining_backend="hashlib"
+    ) as live:
+        workers = live.node.workers
+        await live.until(lambda: len(workers.process_ids) == 2)
+        task = await searching(workers)
+        found = [os.getpriority(os.PRIO_PROCESS, process_id) for process_id in workers.process_ids]
+        await cancel(task)
+    assert found == [own, min(own + NICENESS, 19)]
 
 
 async def test_workers_with_machine_code_find_nonces() -> None:

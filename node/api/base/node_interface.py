@@ -19,6 +19,7 @@ from ...clock_health import ClockTrouble
 from ...image_store.upkeep import MissingFiles
 from ...mempool import Mempool, Submission
 from ...peers.operator_commands import PeerAdmin
+from ...peers.split_watch import Split
 from ...settings.value_types import Endpoint
 from ...sync.equivocation import Equivocations
 from ...sync.relay_counts import RelayCounts
@@ -76,6 +77,8 @@ class PeerInfo:
     """Whether this node asked the peer to include the statements' hashes in its block announcements."""
     pruned_below: int = 0
     """Height below which the peer says that it has pruned block bodies."""
+    split: Split | None = None
+    """Set if the peer follows a branch that this node will not switch to."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -37,6 +37,11 @@ def _own_fault(node: NodePort, status: RuntimeStatus) -> tuple[str, str] | None:
         return "a clock seems wrong", clock.cure
     if status.syncing:
         return "this node is still catching up", "if its height does not rise, add an archive node as a peer"
+    if not status.mining and any(peer.split for peer in node.peers()):
+        return (
+            "a peer is on another branch, which this node refuses",
+            "see the check 'fork' of: facechain doctor",
+        )
     if not status.mining and not node.peers():
         return "this node has no peers and does not mine", "add a peer with: facechain peers add HOST:PORT"
     return None

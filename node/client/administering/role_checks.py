@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from ....consensus.enums_and_permissions import Role, RoleAction
 from ....consensus.reinstatement import hash_targets, split_targets
 from ....consensus.upgrade import has_v3_rules
+from ...settings.quorum_advice import minority_warning
 from ..base.errors import NotFoundError, RefusedError
 from ..base.responses import Proposals
 from ..submitting.key_rotation_lookup import successors
@@ -17,7 +18,7 @@ from .proof_reach import LIMIT_ADVICE, limit_warning
 from .stolen_key import roles_of, roles_since
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from ....consensus.payloads import RoleProposal
     from ..base.checkpoint_status import Checkpoints
@@ -86,7 +87,7 @@ async def check_proposal(client: NodeApi, payload: RoleProposal) -> list[str]:
             f"proposal {equal.id.hex()} is open and asks for the same; approvals of the two do not add up, "
             "so approve that one"
         )
-    return warnings
+    return warnings + await check_quorum(client, proposed=[payload])
 
 
 async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
@@ -112,10 +113,42 @@ async def check_approval(client: NodeApi, proposal: bytes) -> list[str]:
     return warnings
 
 
+async def check_quorum(
+    client: NodeApi, *, proposed: Collection[RoleProposal] = (), approved: Collection[bytes] = ()
+) -> list[str]:
+    """Return a warning if the quorum is no majority once these proposals, and those with the ids `approved`, are in force.
+
+    Decisions that only wait for a block count too.
+    """
+    proposals = await client.proposals()
+    listed = [
+        item
+        for item in (*proposals.entries, *proposals.pending)
+        if item.is_open and item.role == Role.ADMIN.label
+    ]
+    own = [(item.action.label, item.subject, item.quorum) for item in proposed if item.role is Role.ADMIN]
+    own += [(item.action, item.subject, item.quorum) for item in listed if item.id in approved]
+    if not own or (checkpoints := await _checkpoints(client)) is None:
+        return []
+    decided = [
+        (item.action, item.subject, item.quorum) for item in listed if item.counted >= proposals.quorum
+    ]
+    administrators, quorum = set(checkpoints.administrators), checkpoints.quorum
+    for action, key, new_quorum in (*decided, *own):
+        if action == RoleAction.GRANT.label:
+            administrators.add(key)
+        elif action == RoleAction.REVOKE.label:
+            administrators.discard(key)
+        quorum = new_quorum or quorum
+    found = minority_warning(quorum, len(administrators), (await client.upgrades()).block_version)
+    return [] if found is None else [f"a quorum of {found[0]}. Once this change is in force, {found[1]}"]
+
+
 async def check_stolen_roles(client: NodeApi, revocations: Iterable[RoleProposal]) -> list[str]:
     """Return the warnings about revoking all roles of a stolen key and its successors."""
-    warnings = []
-    for item in revocations:
+    proposed = list(revocations)
+    warnings = await check_quorum(client, proposed=proposed)
+    for item in proposed:
         warnings += await _spare_grants(client, item.role.label, item.subject)
         warnings += await _effect_on_proofs(client, item.role.label, item.subject, is_revocation=True)
     return warnings

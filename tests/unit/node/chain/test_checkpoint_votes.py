@@ -13,6 +13,7 @@ from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ChainPolicy, ChainState
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
+from facechain.node.maintenance.rollback import roll_back_store
 from facechain.node.store.memory import MemoryStore
 from facechain.node.store.meta_keys import CHECKPOINT_VOTES_KEY
 from facechain.node.store.schema import Table
@@ -132,6 +133,16 @@ def test_votes_are_stored_apart_only_until_a_block_has_them():
         chain.accept_block(block, now_ms=NOW_MS)
         with store.read() as reader:
             assert (reader.get(Table.META, CHECKPOINT_VOTES_KEY) is not None) is is_apart
+
+
+def test_forced_rollback_forgets_the_votes_that_would_call_the_node_back():
+    parted, store = part(ADMINISTRATORS[:2], sealed=False), MemoryStore.open()
+    chain = chain_with(parted.trunk, parted.light[:1], store=store)
+    take(chain, parted.votes)
+    chain.accept_block(parted.light[1], now_ms=NOW_MS)
+    roll_back_store(store, len(parted.trunk), force=True)
+    restarted = chain_with(parted.heavy, parted.light, store=store)
+    assert (restarted.tree.tip.hash, restarted.votes.told()) == (parted.heavy[-1].hash, ())
 
 
 def test_a_node_goes_no_deeper_than_its_operator_allows() -> None:

@@ -1,0 +1,105 @@
+"""Finds the peers that follow a branch which this node will never switch to, for `facechain doctor`.
+
+Two nodes whose final blocks conflict stay connected, but neither follows the other. Each announces the votes for its
+own final block, so both can tell. A peer's word is not enough. It is reported only on one of two proofs:
+
+1. A quorum of this chain's administrators has signed a block that conflicts with this node's final block.
+2. This node has the branch, and refuses it only because it forks off too far back (see `reorg_watch`).
+
+The report ends when the peer leaves or returns to this chain. Nothing here affects which branch the node follows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Final
+
+from ...consensus.chain import HeaderNode
+from ...consensus.payloads import Checkpoint
+from ...consensus.statement import Statement
+from ..bounded_dict import put_bounded
+from ..chain.active_chain import ChainState
+from ..chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
+
+BRANCHES_CACHED: Final = 64
+"""For how many tips of other branches the result is kept, so that a status request does not walk a long branch."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Split:
+    """How a peer's chain differs from this node's."""
+
+    fork_height: int | None
+    """The last block that both have. None if the peer's branch has too little work for its headers to be stored."""
+    final_height: int | None
+    """A final block of the peer's branch that conflicts with this node's. None if none is proven."""
+
+
+class SplitWatch:
+    """Compares the chains of peers with this node's final block. Use it only on the event loop's thread."""
+
+    def __init__(self, chain: ChainState) -> None:
+        self._chain = chain
+        self._votes: dict[bytes, dict[bytes, Statement]] = {}
+        """Each administrator's last votes for other branches, by payload. The chain keeps only the highest ones."""
+        self._cache: dict[object, Split | None] = {}
+
+    async def on_refused(self, statements: Iterable[Statement]) -> None:
+        """Keep the authentic votes for other branches among the peers' statements that the mempool has refused."""
+        new = [
+            vote for vote in votes_among(statements) if vote.payload not in self._votes.get(vote.author, ())
+        ]
+        if not new:
+            return
+        for vote in await asyncio.to_thread(lambda: list(filter(self._chain.votes.is_authentic, new))):
+            block = Checkpoint.decode(vote.payload)
+            if not self._is_active((block.height, block.block_hash)):
+                put_bounded(self._votes.setdefault(vote.author, {}), vote.payload, vote, VOTES_EACH)
+
+    def split_from(self, tip_hash: bytes, best: HeaderNode | None) -> Split | None:
+        """Return the proven split from a peer, or None.
+
+        `tip_hash` is the tip that the peer has reported, if any. `best` is the best header that it has sent.
+        """
+        tree = self._chain.tree
+        if not tip_hash:
+            return None
+        if (tip := tree.get(tip_hash)) is not None:
+            return None if tree.is_active(tip) else self._of_branch(tip)
+        if best is not None and not tree.is_active(best):
+            return self._of_branch(best)
+        final = self._chain.checkpoint_height
+        if best is not None and best.height >= final:
+            return None
+        heights = [
+            place[0] for place in self._final_blocks() if place[0] <= final and not self._is_active(place)
+        ]
+        return Split(fork_height=None, final_height=max(heights)) if heights else None
+
+    def _of_branch(self, tip: HeaderNode) -> Split | None:
+        final_blocks = self._final_blocks()
+        key = tip.hash, tip.linked, self._chain.tree.tip.hash, self._chain.lowest_fork, final_blocks
+        if key not in self._cache:
+            put_bounded(self._cache, key, self._compare(tip, final_blocks), BRANCHES_CACHED)
+        return self._cache[key]
+
+    def _compare(self, tip: HeaderNode, final_blocks: frozenset[BlockPlace]) -> Split | None:
+        chain, tree = self._chain, self._chain.tree
+        branch = list(takewhile(lambda node: not tree.is_active(node), tip.ancestors()))
+        fork_height = tip.height - len(branch)
+        final = next((node.height for node in branch if (node.height, node.hash) in final_blocks), None)
+        if final is not None and fork_height < chain.checkpoint_height:  # 1
+            return Split(fork_height=fork_height, final_height=final)
+        if any(tree.is_ancestor(branch[-1], refused) for refused in chain.refused_candidates()):  # 2
+            return Split(fork_height=fork_height, final_height=None)
+        return None
+
+    def _final_blocks(self) -> frozenset[BlockPlace]:
+        return self._chain.votes.with_quorum(vote for kept in self._votes.values() for vote in kept.values())
+
+    def _is_active(self, place: BlockPlace) -> bool:
+        tree, (height, block_hash) = self._chain.tree, place
+        return height <= tree.tip.height and tree.active[height].hash == block_hash

@@ -1,0 +1,21 @@
+"""Says whether a quorum is a majority and how to make it one, for the role commands and for `facechain doctor`."""
+
+from __future__ import annotations
+
+from ...consensus.upgrade import has_v2_rules
+from .network_presets import RECOMMENDED_VERSION
+
+
+def minority_warning(quorum: int, administrators: int, version: int) -> tuple[str, str] | None:
+    """Return the risk of a quorum and its remedy, or None for a majority. `version` is the protocol version in force."""
+    majority = administrators // 2 + 1
+    if quorum >= majority:
+        return None
+    risk = f"{quorum} of {administrators} is no majority, so administrators who lose contact can make conflicting blocks final"
+    remedy = f"run `facechain role quorum {majority} --key ADMIN --wait 1`"
+    if not has_v2_rules(version):
+        upgrade = f"facechain network upgrade propose --version {RECOMMENDED_VERSION} --height HEIGHT"
+        remedy = f"leave protocol version 1 with `{upgrade}`, and then {remedy}"
+    if majority == administrators:
+        remedy += "; add a third administrator too, or one lost key ends all grants and checkpoints"
+    return risk, remedy
