@@ -201,6 +201,8 @@ def _disconnect(writer: Writer, *, heights: range, refused: int | None, dropped:
         delete_blocks(writer, (block.hash,))
         if height == refused:
             write_operator_refusal(writer, block.sealed)
+    if stored_number(writer, CHECKPOINT_KEY) >= heights[-1]:  # no node starts with a checkpoint above its tip
+        _lower_checkpoint(writer)
     return statements
 
 

@@ -145,6 +145,17 @@ def test_forced_rollback_forgets_the_votes_that_would_call_the_node_back():
     assert (restarted.tree.tip.hash, restarted.votes.told()) == (parted.heavy[-1].hash, ())
 
 
+def test_node_starts_after_a_forced_rollback_was_interrupted():
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    parted, store = part(ADMINISTRATORS[:2]), MemoryStore.open()
+    chain_with(parted.trunk, parted.light, store=store)
+    with pytest.raises(KeyboardInterrupt):
+        roll_back_store(store, len(parted.trunk), force=True, progress=interrupt)
+    assert chain_with(store=store).checkpoint_height == 0
+
+
 def test_a_node_goes_no_deeper_than_its_operator_allows() -> None:
     parted = part(ADMINISTRATORS[:2])
     chain = chain_with(parted.trunk, parted.heavy, parted.light, max_reorg=2)
