@@ -50,7 +50,7 @@ class Signing:
 
     def author(self) -> Author:
         """Load the key that `--key` names, ready to sign statements for the network of the data directory."""
-        return Author(key=self.open_key(), network_id=known_network(self.data_dir))
+        return _author(self.open_key(), self.data_dir)
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node that `--api` names, and return its result."""
@@ -82,6 +82,12 @@ class Signing:
             as_json=self.as_json,
             author=author,
         )
+
+
+def _author(key: LedgerKey, data_dir: DataDir) -> Author:
+    from ...node.client.submitting.outbox import Outbox
+
+    return Author(key=key, network_id=known_network(data_dir), outbox=Outbox.of(data_dir).root)
 
 
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -167,7 +173,7 @@ def submit_statement_and_report(
     from ...node.client.base.api_tokens import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)
-    signer = Author(key=opened, network_id=known_network(data_dir))
+    signer = _author(opened, data_dir)
     with bars() as progress:
         if wait:
             progress("wait", 0, wait)

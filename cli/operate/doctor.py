@@ -134,6 +134,7 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         yield problem("node", description, remedy)
     yield from examine_splits(peers["peers"])
     yield from examine_status(status)
+    yield from ask_node(api, settings.layout, lambda client: _examine_outbox(client, settings.layout))
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
     if checkpoints and "overdue" in checkpoints[0]:
@@ -152,6 +153,22 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
     )
+
+
+async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
+    from ...node.client.submitting.lost_batches import describe_lost
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.maintenance.doctor_checks import warning
+
+    try:
+        lost = await describe_lost(client, Outbox.of(layout))
+    except (CommandError, OSError) as error:
+        return [
+            warning(
+                "outbox", f"it could not be compared with the chain: {error}", "see: facechain outbox list"
+            )
+        ]
+    return [] if lost is None else [warning("lost batches", *lost)]
 
 
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:

@@ -111,7 +111,7 @@ def schedule_options(command: Callable[..., object]) -> Callable[..., object]:
             "--keep",
             type=click.IntRange(0),
             metavar="N",
-            help="Keep only the newest N delivered batches, in --out, in --store and, once the others are final, in the outbox. [default: all]",
+            help="Keep only the newest N delivered batches, in --out and in --store. The outbox keeps up to 256 MiB of the others' statements, for a restore. [default: all]",
         ),
     )
 

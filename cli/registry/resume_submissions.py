@@ -71,7 +71,7 @@ def resume_all(
         f"The node has the {item['images']:,} marked images under key {item['key']}." for item in marked
     ]
     emit(content, as_json=as_json, lines=lines or ([] if failures else ["nothing to resume"]))
-    for other in failures[1:]:
+    for other in list(dict.fromkeys(failures))[1:]:  # one error may have stopped several batches
         say(f"error: {describe(other)}")
     if failures:
         raise failures[0]

@@ -599,7 +599,7 @@ class AsyncNodeClient:
         payloads = await plan_retractions(
             self.api, outbox, wanted, key=key.public, record=record, reason=reason
         )
-        author = Author(key=key, network_id=self._trusted)
+        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         sent = await send_retractions(
             self.api, outbox, author, payloads, wait=wait, timeout_seconds=timeout_seconds
         )
@@ -616,7 +616,10 @@ class AsyncNodeClient:
         from .marking.manage_queued_images import queued_images
         from .submitting.erasure import erase
 
-        author, wanted = Author(key=key, network_id=self._trusted), await in_thread(read_target, target)
+        author, wanted = (
+            Author(key=key, network_id=self._trusted, outbox=self._outbox().root),
+            await in_thread(read_target, target),
+        )
         queued = await in_thread(queued_images, self._outbox(), wanted)
         return await erase(
             self.api,
@@ -653,7 +656,7 @@ class AsyncNodeClient:
             until_height=until_height,
             trusted=self._trusted,
         )
-        author = Author(key=key, network_id=self._trusted)
+        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         return await author.say(self.api, Kind.VIEW_GRANT, payload, wait=wait, timeout=timeout_seconds)
 
     async def save_images(self, subject: Id | Path, folder: Path, *, key: DecryptionKey) -> SavedImages:

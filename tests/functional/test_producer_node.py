@@ -19,8 +19,14 @@ from facechain.consensus.payloads import Retract
 from facechain.gan.batch import imagestore, rounds
 from facechain.node.api.base.image_file_storage import ImageFileStore, UploadSpace
 from facechain.node.client import NodeClient
-from facechain.node.client.submitting import outbox_pruning
+from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.base.errors import UnreachableError
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.submitting import outbox_archive, outbox_pruning
+from facechain.node.client.submitting.lost_batches import describe_lost
+from facechain.node.client.submitting.outbox import Outbox
 from facechain.node.keys.keystore import Keystore
+from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.commands import failure, output
 from support.onnx_generators import write_portraits
@@ -310,6 +316,84 @@ def test_without_checkpoints_deep_batches_are_pruned_but_no_lost_one(produce, ca
     assert in_outbox(capsys) == ["batch-000002"]
 
 
+@pytest.fixture
+def restore(monkeypatch, tmp_path):
+    """Return a function that starts a node with the same files and no blocks. Deleted batches are archived at once."""
+    monkeypatch.setattr(outbox_pruning, "SETTLED_BLOCKS", 0)
+
+    def restored():
+        node = stack.push(serve(monkeypatch, tmp_path / "objects"))
+        node.node.blocks_after_submit = 1
+        return node
+
+    with ExitStack() as stack:
+        yield restored
+
+
+def ids_of(made):
+    return [line["receipt"]["batch"] for line in made]
+
+
+def on_chain(node, ids):
+    with node.node.chain.snapshot() as chain:
+        return [chain.place_of(bytes.fromhex(name)) is not None for name in ids]
+
+
+def diagnosis(node, data_dir):
+    layout = DataDir(root=data_dir)
+    return ask_node(node.url, layout, partial(describe_lost, outbox=Outbox.of(layout)))
+
+
+def test_deleted_batches_keep_their_links_after_a_restore(produce, restore, capsys, data_dir):
+    ids = ids_of(produce("--batches", "3", "--keep", "1")[0])
+    node = restore()
+    found, advice = diagnosis(node, data_dir)
+    assert (re.findall(r"(\w{16}) from", found), "submit --resume" in advice) == (
+        [name[:16] for name in ids],
+        True,
+    )
+    assert in_outbox(capsys) == ["batch-000003"]
+    assert [item["batch"] for item in output(capsys, "submit", "--resume")["receipts"]] == ids
+    assert (on_chain(node, ids), diagnosis(node, data_dir)) == ([True] * 3, None)
+
+
+def test_producer_sends_all_lost_batches_of_its_key_before_a_new_one(produce, restore, capsys):
+    ids = ids_of(produce("--batches", "1", "--keep", "0")[0])
+    ids.append(output(capsys, *submit(images(Path("mine"))))["batch"])
+    node = restore()
+    produce("--batches", "2", "--keep", "0")
+    assert (on_chain(node, ids), in_outbox(capsys)) == ([True, True], ["mine"])
+
+
+def test_archived_batch_that_was_withdrawn_stays_away_and_the_next_keeps_its_link(produce, restore, capsys):
+    ids = ids_of(produce("--batches", "1", "--keep", "0")[0])
+    output(capsys, "retract", ids[0], "--reason", "bad", "--key", "sam")
+    ids += ids_of(produce("--batches", "2", "--keep", "0")[0])
+    node = restore()
+    assert run(["submit", "--resume"]) == 5
+    assert "undo a withdrawal" in capsys.readouterr().err
+    assert (on_chain(node, ids), len(node.node.equivocations)) == ([False, True], 0)
+
+
+def test_erasure_of_an_archived_batch_is_repeated(produce, restore, capsys):
+    (batch,) = ids_of(produce("--batches", "1", "--keep", "0")[0])
+    output(capsys, "erase", batch, "--key", "sam")
+    node = restore()
+    output(capsys, "submit", "--resume")
+    with node.node.chain.snapshot() as chain:
+        assert list(chain.erasures_of(bytes.fromhex(batch)))
+
+
+def test_full_archive_drops_its_oldest_batch(produce, restore, monkeypatch, data_dir):
+    produce("--batches", "1", "--keep", "0")
+    (entry,) = data_dir.glob("outbox/archive/*/*")
+    monkeypatch.setattr(outbox_archive, "ARCHIVE_BYTES_MAX", int(entry.name.split("-")[1]))
+    ids = ids_of(produce("--batches", "2", "--keep", "0")[0])
+    assert [
+        json.loads(path.read_text())["batch"] for path in data_dir.glob("outbox/archive/*/*/receipt.json")
+    ] == ids
+
+
 def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):
     code, error = failure(capsys, *COMMAND, "--batches", "1", "--keep", "0", "--no-objects")
     assert (code, "only copy" in error, Path("out").exists()) == (3, True, False)
@@ -344,6 +428,16 @@ def test_keep_believes_the_node_and_not_an_old_receipt(produce, tmp_path, silent
     (lost := next(tmp_path.glob("objects/??/*"))).unlink()
     _, log = produce("--batches", "2", "--keep", "0")  # the round sends the file again
     assert (log.count("its files are missing on the node"), lost.exists(), folders()) == (1, True, [])
+
+
+def test_keep_deletes_nothing_if_the_node_fails_while_it_is_asked_for_the_files(produce, monkeypatch):
+    async def dropped(*_):
+        raise UnreachableError("the connection was dropped")
+
+    produce("--batches", "1")
+    monkeypatch.setattr(NodeApi, "missing_objects", dropped)
+    _, log = produce("--batches", "1", "--keep", "0")
+    assert (folders(), "could not be confirmed" in log) == (["batch-000001"], True)
 
 
 def test_keep_leaves_a_public_folder_that_was_registered_privately(produce):

@@ -10,13 +10,15 @@ import asyncio
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Checkpoint
 from facechain.node.api.base.chain_snapshot import SnapshotReader
+from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.views.accounts import account_view
 from facechain.node.api.views.checkpoints import checkpoints_view, other_votes_view
 from facechain.node.api.views.node_status import live_status
+from facechain.node.api.views.statements import MempoolStatus, statement_view
 from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, Checkpoints
-from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.errors import ClientError, NotFoundError
 from facechain.node.client.base.node_requests import NodeRefused
-from facechain.node.client.base.responses import Account, NodeStatus
+from facechain.node.client.base.responses import Account, NodeStatus, StatementStatus
 from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
 from facechain.node.client.witnessing.vote_file import VoteFile
@@ -31,6 +33,7 @@ class SimClient:
     def __init__(self, node, on_vote):
         self._node, self._on_vote, self._reader = node, on_vote, SnapshotReader(node.chain)
         self._stale_votes = StaleStatements(Kind.CHECKPOINT)
+        self.last_accepted = {}
 
     async def status(self):
         return NodeStatus.of(live_status(self._node.node))
@@ -47,6 +50,15 @@ class SimClient:
         return Account.of(
             self._reader._compute(lambda snapshot: account_view(snapshot, key, pooled_sequence=pooled))
         )
+
+    async def statement(self, statement_id):
+        pooled = MempoolStatus(statement=self._node.node.pool.get_by_id(statement_id), holders=0, drop=None)
+        try:
+            return StatementStatus.of(
+                self._reader._compute(lambda snapshot: statement_view(snapshot, statement_id, pooled))
+            )
+        except ApiProblem as problem:
+            raise NotFoundError(problem.code) from problem
 
     async def submit(self, statement):
         self._on_vote(statement.author, Checkpoint.decode(statement.payload))

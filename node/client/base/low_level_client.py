@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
+from functools import cached_property, partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
@@ -46,6 +46,11 @@ HASHES_PER_REQUEST: Final = 2**18
 
 class NodeApi(NodeSession):
     """Low-level asynchronous client, with one method for each route of a node's HTTP API. Use `async with`."""
+
+    @cached_property
+    def last_accepted(self) -> dict[bytes, tuple[int, bytes]]:
+        """For each author, the sequence number and id of the last statement that the node accepted from this client."""
+        return {}
 
     async def status(self) -> NodeStatus:
         """Return the node's network, tip and synchronisation state."""
@@ -107,6 +112,7 @@ class NodeApi(NodeSession):
         status = StatementStatus.of(answer)
         if status.id != statement.id:
             raise AnswerError("statement: id", expected=statement.id.hex(), got=status.id.hex())
+        self.last_accepted[statement.author] = statement.sequence, statement.id
         return status
 
     async def statement(self, statement_id: bytes) -> StatementStatus:

@@ -19,6 +19,7 @@ from ..base.asyncio_bridge import in_thread
 from ..batch.provenance_stages import MODEL_LABEL
 from ..submitting.batch_splitting_and_receipts import part_header, split
 from ..submitting.outbox import Draft, Outbox
+from ..submitting.sequence_numbers import next_sequence
 from ..submitting.statement_signing import sign_now, status_if_held
 from ..submitting.withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
 from .batch_drafts import draft_of, keep_in_outbox
@@ -57,7 +58,7 @@ class AdvanceSigner:
     async def sign(self) -> None:
         """Sign registrations for all unsent images in the queue, and save them in place of those signed before."""
         unsent = await in_thread(self._unsent)
-        sequences = count((await self._api.account(self._key.public)).next_sequence)
+        sequences = count(await next_sequence(self._api, self._key.public))
         stages: dict[bytes, tuple[bytes, Statement | None]] = {}
         rows = []
         for batch, last, images in unsent:

@@ -68,7 +68,7 @@ class Delivered:
     is_registered: bool
     """Whether all parts are in blocks."""
     is_settled: bool = False
-    """Whether the chain can no longer lose them."""
+    """Whether only a restore can take them off the chain."""
     is_public: bool
     is_encrypted: bool = False
     files: UploadState
@@ -98,7 +98,7 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
     question is about that entry.
 
     1. The batch is registered.
-    2. The entry in the outbox stays for as long as the batch may have to be sent again.
+    2. The entry in the outbox is archived only when no reorganisation can lose the batch.
     3. The node has the files that others are to get and cannot regenerate.
     4. The node has the published labels.
     5. The author has the seed of a batch that is not public.

@@ -39,6 +39,7 @@ from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
 from .pending_erasures import PendingErasures
+from .sequence_numbers import is_superseded, next_sequence, signing_lock
 from .statement_signing import sign_now
 from .thumbnails_and_privacy_warnings import (
     ALREADY_PUBLIC,
@@ -49,7 +50,7 @@ from .thumbnails_and_privacy_warnings import (
     send_references,
 )
 from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
-from .withdrawn_models import check_models, known_stages, named_stages
+from .withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -165,6 +166,50 @@ class BatchDelivery:
             )
         return self._update_receipt()
 
+    async def lost_statements(self, first: int) -> list[Statement]:
+        """Return the saved statements from the sequence number `first` on that may be sent again (see `resending`).
+
+        Parts count only if the batch's link was reported. The batch is then unfinished until `run` has repeated its
+        erasures and uploads.
+        """
+        slots = {path.stem: self._group.statement(path.stem) for path in self._group.path.glob("*.statement")}
+        saved = {slot: item for slot, item in slots.items() if item is not None and item.sequence >= first}
+        if not saved:
+            return []
+        found: list[Statement] = []
+        with self._group.locked():
+            await in_thread(self._prepare, await self._client.genesis())
+            self._are_models_checked = False
+            with suppress(BatchWithdrawn, ModelWithdrawnError):  # `run` reports them
+                for item in (*self._stage_items, *(self._part_items if self._given_link else ())):
+                    if (statement := saved.get(item.slot)) and await self._may_resend(item, statement):
+                        found.append(statement)  # noqa: PERF401 - those before an error count
+            if found and (receipt := self._group.receipt()):
+                await in_thread(self._group.keep_receipt, {**receipt, "confirmations": 0})
+        return found
+
+    async def _may_resend(self, item: StatementProgress, statement: Statement) -> bool:
+        if statement.author != self._keys[0]:
+            return False
+        await self._check_not_withdrawn(item, statement.decode_payload())
+        if statement.header.batch is None:
+            return True
+        await self._check_models()
+        return not await self._reusable(statement.header.batch)
+
+    async def resend(self, statement: Statement) -> None:
+        """Send one of the `lost_statements`, after using up the free sequence numbers below it."""
+        from ....consensus.payloads import Cancel
+
+        self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
+        async with signing_lock(self._outbox.root, statement.author):
+            for sequence in range(await next_sequence(self._client, statement.author), statement.sequence):
+                key, network = self._author(), self.genesis.network_id
+                await self._send(
+                    await sign_now(key, network, Kind.CANCEL, Cancel(note=""), sequence=sequence)
+                )
+            await self._send_unless_superseded(statement)
+
     async def _check_title(self) -> None:
         """Refuse a title before its stage is published, if an earlier registration without it would be reused."""
         if self.draft.title is None or self._was_signed or self._was_complete:
@@ -192,22 +237,33 @@ class BatchDelivery:
         """Save the receipt in the outbox, and name the registration in the batch's folder."""
         from .folder_registration import note_registration
 
+        self._warn_of_new_link()
         receipt = self._update_receipt()
-        self._group.keep_receipt(receipt.to_json())
+        former = {"former_link": self._given_link} if receipt.batch is None and self._given_link else {}
+        self._group.keep_receipt(receipt.to_json() | former)
         folder = Path(self.draft.path) if self._folder is None else self._folder.path
         self._warnings += note_registration(folder, self._group, receipt, self.genesis.name)
+
+    def _warn_of_new_link(self) -> None:
+        receipt, old = self._update_receipt(), self._given_link
+        if old is None or receipt.batch is None or not self.draft.path:
+            return
+        if not any(name and name.hex() in old for name in (receipt.batch, receipt.parts[0].id)):
+            self._warnings.append(
+                f"a link has changed, because the batch from {self.draft.source} had to be signed again: "
+                f"{old} no longer works, and the new link is {receipt.link or receipt.batch.hex()}"
+            )
 
     def _prepare(self, genesis: Genesis) -> None:
         """Load the batch from the outbox, and split it into parts that each fit into one statement."""
         self.draft = self._bind_to_network(genesis)
         self.genesis = genesis
         self._erasures = [PendingErasures(self._outbox.root, scope) for scope in (None, genesis.network_id)]
-        # Encrypted files are tied to their author's key, so a successor cannot take them over.
-        is_inherited = self.draft.author in self._lineage and not self.draft.sealed
-        self._keys = self._lineage if is_inherited else (self.draft.author,)
+        self._keys = self.keys_of(self.draft)
         self._registered_by = self.draft.author
         before = self._group.receipt()
         self._was_complete = bool(before and before["complete"])
+        self._given_link = self._group.given_link()
         self._earlier_ids = {slot: bytes.fromhex(name) for name, slot in statement_slots(self._group).items()}
         records = self._group.records()
         self.parts = split(self.draft, records, self._group.looks(), genesis.params)
@@ -227,6 +283,12 @@ class BatchDelivery:
         self._was_signed = self._group.statement(self._part_items[0].slot) is not None
         self._upload = UploadResult.from_json(before["objects"]) if before else UploadResult()
         self._update_receipt()
+
+    def keys_of(self, draft: Draft) -> Sequence[bytes]:
+        """Return the key that signs the batch, followed by the earlier keys whose statements it may reuse."""
+        # Encrypted files are tied to their author's key, so a successor cannot take them over.
+        is_inherited = draft.author in self._lineage and not draft.sealed
+        return self._lineage if is_inherited else (draft.author,)
 
     def _bind_to_network(self, genesis: Genesis) -> Draft:
         """Tie a saved batch to the node's network, and return the batch's unsigned description.
@@ -405,9 +467,12 @@ class BatchDelivery:
             await self._check_models()
             await self._check_not_withdrawn(item, payload)
             if statement is None:
-                statement = await self._sign(item.slot, payload, header)
+                self._author()  # it may ask for a passphrase, for which no other program should wait
             try:
-                return _update(item, await self._send(statement))
+                async with signing_lock(self._outbox.root, self._keys[0]):
+                    if statement is not None:
+                        return _update(item, await self._send_unless_superseded(statement))
+                    return _update(item, await self._send(await self._sign(item.slot, payload, header)))
             except NodeRefused as error:
                 item.level = Receipt.REFUSED
                 if error.code not in SEQUENCE_REFUSALS:
@@ -470,7 +535,7 @@ class BatchDelivery:
         how they were made.
         """
         key, kind = self._author(), Kind.STAGE if header is None else Kind.IMAGE_BATCH
-        sequence = (await self._client.account(key.public)).next_sequence
+        sequence = await next_sequence(self._client, key.public)
         statement = await sign_now(
             key, self.genesis.network_id, kind, payload, sequence=sequence, batch=header
         )
@@ -489,6 +554,15 @@ class BatchDelivery:
             )
         return self._key
 
+    async def _send_unless_superseded(self, statement: Statement) -> StatementStatus:
+        """Send a saved statement. If its number is taken, refuse it here, because the node would report its author."""
+        await self._check_not_superseded(statement)
+        return await self._send(statement)
+
+    async def _check_not_superseded(self, statement: Statement) -> None:
+        if await is_superseded(self._client, statement):
+            raise NodeRefused("sequence-taken", f"another statement has the number {statement.sequence}")
+
     async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement, retrying after the node's `Retry-After` until the deadline."""
         while True:
@@ -499,6 +573,7 @@ class BatchDelivery:
                 if seconds is None or seconds > self._seconds_left():
                     raise
                 await pause(seconds)
+            await self._check_not_superseded(statement)
 
     def _seconds_left(self) -> float:
         return self._deadline - asyncio.get_running_loop().time()

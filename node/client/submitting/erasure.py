@@ -19,6 +19,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
 from .batch_parts import group_parts, whole_batch_parts
 from .key_rotation_lookup import predecessors
+from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures, WaitingImage
 from .statement_signing import status_if_held
 from .thumbnails_and_privacy_warnings import predates_erasure
@@ -152,7 +153,7 @@ def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
     """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
     from ....consensus.image_records import RECORD_BYTES, Records
 
-    for group in outbox.groups():
+    for group in with_archived(outbox):
         with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
             end = 0
             for part in (group.receipt() or {}).get("parts", ()):

@@ -2,6 +2,7 @@
 
 A receipt says only what was true once. A reorganisation can take a batch off the chain, and a node can lose
 its disk. A batch is therefore checked at every resumption, until it has been seen below a checkpoint.
+Only a restore can lose such batches, and it loses the newest first. So of those, only the newest is checked.
 A withdrawal is lost together with its batch, so what the user has withdrawn is marked, and is not sent again.
 So is what the node's stale blocks show as withdrawn or erased from another data directory.
 """
@@ -11,17 +12,19 @@ from __future__ import annotations
 import math
 import os
 from collections import defaultdict, deque
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....media.files.atomic_write import write_durably
+from ....media.files.synced import sync_files
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.responses import Fields
 from .file_upload import files_at_node
+from .outbox_archive import OutboxArchive, with_archived
 from .statement_signing import status_if_held
 from .upload_result import UploadResult, UploadState
 from .withdrawal_targets import is_administrator
@@ -32,6 +35,9 @@ if TYPE_CHECKING:
 
 FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
+NAMED_MAX: Final = 5
+"""Most lost batches that `doctor` names."""
+_UNREADABLE: Final = (CheckFailedError, OSError, KeyError)
 
 
 class BatchWithdrawn(RefusedError):
@@ -45,10 +51,85 @@ def is_final(group: OutboxBatch) -> bool:
 
 def forget_finality(outbox: Outbox) -> None:
     """Have the next resumption check every batch again, because a restored node may lack even final ones."""
-    for group in filter(is_final, outbox.groups()):
+    _unmark_final(outbox.groups())
+
+
+def _unmark_final(groups: Iterable[OutboxBatch]) -> None:
+    marked = list(filter(is_final, groups))
+    for group in marked:
         before = group.path.stat()
-        (group.path / FINAL_FILE).unlink()
+        (group.path / FINAL_FILE).unlink(missing_ok=True)
         os.utime(group.path, ns=(before.st_atime_ns, before.st_mtime_ns))
+    sync_files(group.path / FINAL_FILE for group in marked)
+
+
+async def reopen_lost(client: NodeApi, outbox: Outbox) -> bool:
+    """Have resumptions check the final and archived batches that the node has lost. Return whether there were any."""
+    status = await client.status()
+    if status.syncing:
+        return False
+    final, archived = await _lost_though_final(client, outbox, status.network_id)
+    await in_thread(_unmark_final, [*archived, *final][::-1])
+    for group in reversed(archived):  # the newest goes last, so that an interrupted run is continued
+        await in_thread(OutboxArchive(outbox, status.network_id).take_back, group)
+    return bool(final or archived)
+
+
+async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | None:
+    """Name the published batches that the node no longer has, and say how they come back. Nothing is changed."""
+    status = await client.status()
+    if status.syncing:
+        return None
+    final, archived = await _lost_though_final(client, outbox, status.network_id)
+    others = (group for group in outbox.groups() if not is_final(group))
+    lost = [group for group in published(others, status.network_id) if await is_lost(client, group)]
+    names = []
+    for group in (*archived[::-1], *final[::-1], *lost):
+        with suppress(*_UNREADABLE):
+            if not any(group.path.glob("*.withdrawn")):
+                names.append(f"{(group.batch_id() or group.path.name)[:16]} from {group.draft().source}")
+    if not names:
+        return None
+    more = f", and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
+    return (
+        f"the node lacks {len(names):,} of the batches that were submitted from here: {', '.join(names[:NAMED_MAX])}{more}",
+        "to bring them back under their links, run this before you publish anything else: facechain submit --resume",
+    )
+
+
+def published(groups: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
+    """Yield the batches that a node of this network has once accepted in full. Damaged entries are skipped."""
+    for group in groups:
+        with suppress(*_UNREADABLE):
+            if group.given_link() and (group.receipt() or {})["network_id"] == network.hex():
+                yield group
+
+
+async def is_lost(client: NodeApi, group: OutboxBatch) -> bool:
+    """Return whether the last part of a `published` batch is neither in a block nor in the mempool."""
+    if (receipt := group.receipt()) is None:  # a running producer has moved it
+        return False
+    if not receipt["complete"]:  # sending it again has failed
+        return True
+    return await status_if_held(client, bytes.fromhex(receipt["batches"][-1])) is None
+
+
+async def _lost_though_final(
+    client: NodeApi, outbox: Outbox, network: bytes
+) -> tuple[list[OutboxBatch], list[OutboxBatch]]:
+    """Return the lost ones among the final batches and among the archived ones, each newest first."""
+
+    async def until_held(newest_first: Iterable[OutboxBatch]) -> list[OutboxBatch]:
+        lost = []
+        for group in newest_first:
+            if not await is_lost(client, group):
+                break
+            lost.append(group)
+        return lost
+
+    final = sorted(published(filter(is_final, outbox.groups()), network), key=lambda group: -group.height())
+    archived = published(OutboxArchive(outbox, network).newest_first(), network)
+    return await until_held(final), await until_held(archived)
 
 
 def in_signed_order(batches: Sequence[tuple[OutboxBatch, Draft]]) -> list[tuple[OutboxBatch, Draft]]:
@@ -72,7 +153,7 @@ def _signed_sequence(group: OutboxBatch) -> float:
 
 def note_withdrawal(outbox: Outbox, target: bytes) -> None:
     """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent."""
-    for group in outbox.groups():
+    for group in with_archived(outbox):
         # A damaged batch cannot be sent either.
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
             if slot := statement_slots(group).get(target.hex()):

@@ -14,6 +14,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/receipt.json   the latest receipt
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal
     outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
+    outbox/archive/                   batches that a producer has deleted (see `outbox_archive`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage
     outbox/erasures/FILE_HASH         a file that was erased while it waited (see `PendingErasures`)
 """
@@ -36,6 +37,7 @@ from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.title import title_in
 from ....media.files.atomic_write import sync_folder, write_durably
 from ....media.files.locks import file_lock
+from ....media.files.synced import make_folders
 from ....media.files.temporary import temporary_folder
 from ..base.errors import CheckFailedError, RefusedError
 
@@ -299,7 +301,7 @@ class Outbox:
             group.drop()
         if group.exists:
             return group
-        group.path.parent.mkdir(parents=True, exist_ok=True)
+        make_folders(group.path.parent)
         with temporary_folder(group.path.parent) as scratch:
             write_durably(scratch / "records.bin", records.packed)
             if draft.public:
@@ -429,6 +431,15 @@ class OutboxBatch:
         if receipt is None or not receipt["complete"]:
             return None
         return str(receipt["batches"][0] if len(receipt["batches"]) == 1 else receipt["group"])
+
+    def given_link(self) -> str | None:
+        """Return the link, or else the id, that the last complete submission reported. None if there was none."""
+        receipt = self.receipt() or {}
+        return receipt.get("former_link") or receipt.get("link") or self.batch_id()
+
+    def height(self) -> int:
+        """Return the height of the block that had the batch's last part when the receipt was written, or 0."""
+        return max((part["height"] or 0 for part in (self.receipt() or {}).get("parts", ())), default=0)
 
     def draft(self) -> Draft:
         """Load the batch's unsigned description from batch.json. Raise CheckFailedError if the file is damaged."""

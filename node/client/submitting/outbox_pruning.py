@@ -1,7 +1,7 @@
-"""Removes from the outbox the batches that a producer has deleted with `--keep`, once the chain cannot lose them.
+"""Archives the outbox's batches that a producer has deleted with `--keep`, once only a restore can lose them.
 
-The outbox has a batch so that it can be sent again. That is never needed once a checkpoint covers it. A network
-without checkpoints would make the outbox grow for ever, so there a batch goes when it is `SETTLED_BLOCKS` deep.
+That is so when a checkpoint covers a batch. A network without checkpoints would make the outbox grow for ever, so
+there a batch goes when it is `SETTLED_BLOCKS` deep. The archive has a fixed size (see `outbox_archive`).
 Batches that are unfinished or have left the chain stay, and so do erasures and the stages of models.
 """
 
@@ -17,7 +17,8 @@ from ....consensus.enums_and_permissions import StageType
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, RefusedError
 from .deletion import DAMAGE, Delivered, reason_to_keep
-from .lost_batches import batch_height, is_final
+from .lost_batches import batch_height
+from .outbox_archive import OutboxArchive
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
@@ -40,24 +41,28 @@ class OutboxPruner:
     """The batch folder of each entry that was read, or None if that is not one of the producer's."""
 
     async def prune(self, client: NodeApi) -> None:
-        """Remove the settled batches whose folders are gone. If the node cannot tell, they wait for the next call."""
+        """Archive the settled batches whose folders are gone. If the node cannot tell, they wait for the next call."""
         with suppress(ClientError):
             status, pruned = (await client.status()).content, 0
             final = (status.get("checkpoint") or {}).get("height", 0)
             settled = max(final, status["height"] - SETTLED_BLOCKS)
+            archive = OutboxArchive(self.outbox, bytes.fromhex(status["network_id"]))
             for group in await in_thread(self.outbox.groups):
                 with suppress(RefusedError, *DAMAGE):
                     batch = Delivered.of_receipt(group) if self._is_deleted(group) else None
                     if batch is None or batch.network.hex() != status["network_id"]:
                         continue
-                    batch = await _on_chain(client, group, batch, settled)
-                    if reason_to_keep(batch, None) is None:
-                        await in_thread(self._remove, group)
+                    if (height := await batch_height(client, batch.parts)) is None:
+                        continue
+                    if reason_to_keep(replace(batch, is_settled=height <= settled), None) is None:
+                        await in_thread(self._archive, archive, group, height)
                         pruned += 1
                     elif batch.is_registered:  # the others are newer
-                        return
+                        break
                     if pruned == PRUNED_AT_ONCE_MAX:
-                        return
+                        break
+            with suppress(OSError):
+                await in_thread(archive.trim)
 
     def _is_deleted(self, group: OutboxBatch) -> bool:
         if group.path not in self._folders:
@@ -66,21 +71,13 @@ class OutboxPruner:
         folder = self._folders[group.path]
         return folder is not None and not folder.exists()
 
-    def _remove(self, group: OutboxBatch) -> None:
-        """Delete a batch, and first the notes of its own stages, which begin with its generation."""
+    def _archive(self, archive: OutboxArchive, group: OutboxBatch, height: int) -> None:
+        """Archive a batch, and first delete the notes of its own stages, which begin with its generation."""
         draft, network = group.draft(), bytes.fromhex((group.receipt() or {})["network_id"])
         for number, stage in reversed(list(enumerate(draft.stages))):
             if stage.stage_type not in {StageType.GENERATION, StageType.FILTER, StageType.CLUSTERING}:
                 break
             if (signed := group.statement(f"stage-{number:04d}")) is not None:
                 self.outbox.drop_stage(network, signed.author, signed.payload)
-        group.drop()
+        archive.add(group, height)
         self._folders.pop(group.path, None)
-
-
-async def _on_chain(client: NodeApi, group: OutboxBatch, batch: Delivered, settled_height: int) -> Delivered:
-    """Add to what a receipt says whether the chain still has the batch, and whether it can lose it."""
-    height = 0 if is_final(group) else await batch_height(client, batch.parts)
-    if height is None:
-        return replace(batch, is_registered=False)
-    return replace(batch, is_settled=height <= settled_height)

@@ -37,6 +37,7 @@ class PendingErasures:
 
     def __init__(self, outbox_root: Path, network: bytes | None = None) -> None:
         """With a `network` id, open the erasures of files that were registered there, which apply nowhere else."""
+        self._outbox = outbox_root
         self._folder = outbox_root / "erasures"
         if network is not None:
             self._folder /= f"on-{network.hex()}"
@@ -72,7 +73,7 @@ class PendingErasures:
             status := await status_if_held(client, saved[HASH_BYTES:])
         ):
             return status
-        author = Author(key=open_key(), network_id=None)
+        author = Author(key=open_key(), network_id=None, outbox=self._outbox)
         status = await author.say(client, Kind.CANCEL, request.payload(), wait=0, timeout=0)
         await in_thread(self.keep_sent, file_hash, request, status.id)
         return status

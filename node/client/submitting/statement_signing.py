@@ -9,11 +9,13 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, RefusedError
-from ..base.responses import Receipt
+from ..base.errors import RefusedError
+from .sequence_numbers import next_sequence, signing_lock
+from .sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
@@ -31,6 +33,8 @@ class Author:
     key: LedgerKey
     network_id: bytes | None
     """The id of the network that the node must be on. None accepts any network, and is used without a genesis file."""
+    outbox: Path | None = None
+    """The outbox folder, through which programs that sign with this key take turns."""
 
     async def greet(self, client: NodeApi) -> NodeStatus:
         """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
@@ -44,9 +48,10 @@ class Author:
         If `wait` is above 0, first wait until the statement has that many confirmations.
         """
         status = await self.greet(client)
-        sequence = (await client.account(self.key.public)).next_sequence
-        statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
-        accepted = await client.submit(statement)
+        async with signing_lock(self.outbox, self.key.public):
+            sequence = await next_sequence(client, self.key.public)
+            statement = await sign_now(self.key, status.network_id, kind, payload, sequence=sequence)
+            accepted = await client.submit(statement)
         if wait == 0:
             return accepted
         return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)
@@ -68,15 +73,6 @@ async def sign_now(
         sign_statement, key, network_id, payload=payload, kind=kind, sequence=sequence, batch=batch
     )
     return await in_thread(sign, claimed_time_ms=time.time_ns() // 1_000_000)
-
-
-async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatus | None:
-    """Return the status of a submitted statement, or None if the node lacks the statement or has dropped it."""
-    try:
-        status = await client.statement(statement_id)
-    except NotFoundError:
-        return None
-    return None if status.receipt is Receipt.REFUSED else status
 
 
 async def check_network(client: NodeApi, network_id: bytes | None) -> NodeStatus:

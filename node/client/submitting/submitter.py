@@ -7,7 +7,7 @@ client classes all call `submit_batch` and `resume_batches`.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -22,9 +22,10 @@ from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
-from .lost_batches import in_signed_order, is_final, lost_batches
+from .lost_batches import in_signed_order, is_final, lost_batches, reopen_lost
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
+from .resending import resend_in_order
 from .upload_result import UploadResult
 from .withdrawn_models import ModelWithdrawnError
 
@@ -119,17 +120,7 @@ class Submitter:
         `folder` is the batch's images, if they are already loaded. `upload` says whether to send the image
         files; None keeps the choice of the last submission.
         """
-        delivery = BatchDelivery(
-            self.client,
-            self.outbox,
-            group,
-            open_key=self.open_key,
-            timeout_seconds=self.timeout_seconds,
-            folder=folder,
-            with_objects=upload,
-            on_progress=self.on_progress,
-            lineage=self.lineage,
-        )
+        delivery = self.delivery_of(group, folder=folder, upload=upload)
         try:
             with group.locked():
                 return await self._run(delivery, group, wait)
@@ -145,6 +136,22 @@ class Submitter:
                     f"to give it up or to change its model, run `facechain outbox drop {group.path.name}`"
                 )
             raise
+
+    def delivery_of(
+        self, group: OutboxBatch, *, folder: BatchFolder | None = None, upload: bool | None = None
+    ) -> BatchDelivery:
+        """Prepare to send a batch. The arguments are those of `deliver`."""
+        return BatchDelivery(
+            self.client,
+            self.outbox,
+            group,
+            open_key=self.open_key,
+            timeout_seconds=self.timeout_seconds,
+            folder=folder,
+            with_objects=upload,
+            on_progress=self.on_progress,
+            lineage=self.lineage,
+        )
 
     async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:
         try:
@@ -218,6 +225,9 @@ async def resume_batches(
     pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
     does the same, and leaves out the batches of all other keys.
     """
+    warn = delivery.get("on_warning", _log.warning)
+    with suppress(ClientError):  # the checks below report a node that does not answer
+        await reopen_lost(client, outbox)
     signer, due = signer or author, {group.path for group, _ in unfinished(outbox, wait)}
     batches = [
         (group, group.draft()) for group in outbox.groups() if group.path in due or not is_final(group)
@@ -228,16 +238,47 @@ async def resume_batches(
             lineage = (signer, *await predecessors(client, signer))
     batches = [(group, draft) for group, draft in batches if author is None or draft.author in lineage]
     finished = [group for group, _ in batches if group.path not in due]
-    lost = await lost_batches(client, finished, delivery.get("on_warning", _log.warning))
+    lost = await lost_batches(client, finished, warn)
     due.update(group.path for group in lost)
-    for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due]):
-        opener = partial(open_key, draft.key)
-        submitter = Submitter(client=client, outbox=outbox, open_key=opener, lineage=lineage, **delivery)
+    sending = partial(Submitter, client=client, outbox=outbox, lineage=lineage, **delivery)
+    queue = [
+        (group, draft, sending(open_key=partial(open_key, draft.key)))
+        for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
+    ]
+    failures = await _keep_links(client, queue, warn)
+    for group, draft, submitter in queue:
+        if (failure := failures.get(group.path)) is not None:
+            yield ResumedBatch(path=draft.path, source=draft.source, error=failure)
+            continue
         try:
             receipt = await submitter.deliver(group, wait=max(wait, draft.wait))
             yield ResumedBatch(path=draft.path, source=draft.source, receipt=receipt)
         except ClientError as error:
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)
+
+
+async def _keep_links(
+    client: NodeApi, queue: Sequence[tuple[OutboxBatch, Draft, Submitter]], warn: Callable[[str], object]
+) -> dict[Path, ClientError]:
+    """Send each key's lost statements in their old order. Return the error for the batches of a key for which that failed."""
+    if not any(group.given_link() for group, _, _ in queue):
+        return {}
+    try:
+        status = await client.status()
+    except ClientError:  # each batch reports that error itself
+        return {}
+    by_key: dict[bytes, dict[Path, BatchDelivery]] = {}
+    for group, draft, submitter in queue:
+        if draft.network == status.network_id and not status.syncing:
+            delivery = submitter.delivery_of(group)
+            by_key.setdefault(delivery.keys_of(draft)[0], {})[group.path] = delivery
+    failures: dict[Path, ClientError] = {}
+    for key, deliveries in by_key.items():
+        try:
+            await resend_in_order(client, key, list(deliveries.values()), warn)
+        except ClientError as error:
+            failures |= dict.fromkeys(deliveries, error)
+    return failures
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:

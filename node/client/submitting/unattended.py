@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, RefusedError
+from ..base.errors import CheckFailedError, RefusedError, UnreachableError
 from .key_rotation_lookup import predecessors
+from .lost_batches import is_lost, published, reopen_lost
 from .outbox import Draft, Outbox, OutboxBatch
 from .planning import DraftOptions, load_batch
 from .submitter import DeliveryOptions, Submitter, resume_batches
@@ -26,19 +27,22 @@ RECENT_BATCHES: Final = 100
 
 
 class _Selection(Outbox):
-    """An outbox that lists only some of its recent batches. The user's other submissions are left alone."""
+    """An outbox that lists only some of its recent batches, and those in `also`. The user's other submissions are left alone."""
 
-    def __init__(self, outbox: Outbox, is_wanted: Callable[[Draft], bool]) -> None:
+    def __init__(
+        self, outbox: Outbox, is_wanted: Callable[[Draft], bool], also: Sequence[OutboxBatch] = ()
+    ) -> None:
         super().__init__(outbox.root)
         self._is_wanted = is_wanted
+        self._also = also
 
     def groups(self) -> tuple[OutboxBatch, ...]:
-        found = []
+        found = {group.path: group for group in self._also}
         for group in super().groups()[-RECENT_BATCHES:]:
             with suppress(CheckFailedError):
                 if self._is_wanted(group.draft()):
-                    found.append(group)
-        return tuple(found)
+                    found[group.path] = group
+        return tuple(found.values())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +59,7 @@ class UnattendedSubmitter:
     async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
         """Return the receipt once the batch at `path` is in a block and the node has the files and labels that it accepts.
 
-        Batches from the folders beside it are sent again if the chain has lost them.
+        The key's earlier batches are first sent again if the chain has lost them.
 
         Raises:
             ClientError: the batch is not delivered yet. Unless that is a `UsageError`, call this again later.
@@ -118,15 +122,28 @@ class UnattendedSubmitter:
         return None
 
     async def _resend_lost(self, client: NodeApi, path: Path, delivery: DeliveryOptions) -> None:
+        """Finish the recent rounds. After a loss, send all lost batches of the key, before a new one takes their numbers."""
+        network, key = (await client.status()).network_id, self.key.public
+        recent = _Selection(self.outbox, lambda draft: draft.author == key)
+        newest = next(published(reversed(recent.groups()), network), None)
+        lost: list[OutboxBatch] = []
+        if await reopen_lost(client, recent) or (newest is not None and await is_lost(client, newest)):
+            await reopen_lost(client, self.outbox)
+            lost = [
+                group for group in published(self.outbox.groups(), network) if await is_lost(client, group)
+            ]
         earlier = _Selection(
-            self.outbox, lambda draft: Path(draft.path).parent == path.parent and Path(draft.path) != path
+            self.outbox,
+            lambda draft: Path(draft.path).parent == path.parent and Path(draft.path) != path,
+            lost,
         )
-        resumed = resume_batches(
-            client, earlier, lambda _: self.key, delivery, wait=1, author=self.key.public
-        )
-        async for batch in resumed:
+        async for batch in resume_batches(client, earlier, lambda _: self.key, delivery, wait=1, author=key):
+            if lost and isinstance(batch.error, UnreachableError):
+                raise batch.error
             if batch.error is not None:
                 self._warn(f"could not confirm the earlier batch {batch.path}: {batch.error.diagnostics()}")
+            for warning in () if batch.receipt is None else batch.receipt.warnings:
+                self._warn(warning)
 
     def _warn(self, warning: str) -> None:
         if warning not in self._warned:

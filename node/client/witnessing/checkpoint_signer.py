@@ -29,11 +29,14 @@ from ..base.checkpoint_status import MARGIN_BLOCKS
 from ..base.errors import RefusedError, UsageError
 from ..base.node_requests import NodeRefused
 from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
+from ..submitting.outbox import Outbox
+from ..submitting.sequence_numbers import is_superseded, next_sequence, signing_lock
 from .lost_votes import describe_lost_vote
 from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
+    from pathlib import Path
 
     from ....consensus.base.signing import LedgerKey
     from ....consensus.statement import Statement
@@ -65,11 +68,14 @@ class CheckpointSigner:
         self._key = key
         self._network_id = network_id
         self._file = file
+        self._outbox: Path | None = None
 
     @classmethod
     def of(cls, data_dir: DataDir, key: LedgerKey, network_id: bytes) -> Self:
         """Return a checkpoint signer that records its votes in the data directory."""
-        return cls(key, network_id, VoteFile.of(data_dir, key.public, network_id))
+        signer = cls(key, network_id, VoteFile.of(data_dir, key.public, network_id))
+        signer._outbox = Outbox.of(data_dir).root
+        return signer
 
     async def vouch(self, client: NodeApi, height: int, *, anew: bool = False) -> StatementStatus:
         """Sign and submit an administrator's vote to make the node's block at `height` a checkpoint.
@@ -88,10 +94,16 @@ class CheckpointSigner:
             # Only now, so that a higher vote on this chain cannot hide a conflicting one in the file.
             self._learn(votes, self._votes_on_chain(checkpoint_status))
             vote = votes.at(height)
-            if vote is None or anew or vote.sequence == UNKNOWN_SEQUENCE:
-                vote = await self._draft(client, height, block_hash)
-                votes.keep(vote)
-            return await self._submit(client, votes, vote)
+            async with signing_lock(self._outbox, self._key.public):
+                if vote is None or anew or not await self._can_repeat(client, vote):
+                    vote = await self._draft(client, height, block_hash)
+                    votes.keep(vote)
+                return await self._submit(client, votes, vote)
+
+    async def _can_repeat(self, client: NodeApi, vote: Vote) -> bool:
+        if vote.sequence == UNKNOWN_SEQUENCE:
+            return False
+        return not await is_superseded(client, await in_thread(self._sign, vote))
 
     async def _compare(self, client: NodeApi, votes: VoteLog, height: int) -> Checkpoints:
         """Return the node's checkpoints and its blocks at the heights in question. Record votes for other branches."""
@@ -145,11 +157,10 @@ class CheckpointSigner:
         return bool(missing)
 
     async def _draft(self, client: NodeApi, height: int, block_hash: bytes) -> Vote:
-        account = await client.account(self._key.public)
         return Vote(
             height=height,
             hash=block_hash,
-            sequence=account.next_sequence,
+            sequence=await next_sequence(client, self._key.public),
             time_ms=time.time_ns() // 1_000_000,
         )
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
+from ....media.files.synced import sync_files
 from ..auditing.trust.trust_store import TrustStore
 from ..base.errors import CheckFailedError
 from ..submitting.lost_batches import forget_finality
@@ -151,11 +152,14 @@ def _abandon(data_dir: DataDir, chain: Chain, lost: list[tuple[VoteFile, list[Vo
 def _forget_audits(data_dir: DataDir, chain: Chain) -> list[str]:
     """Set aside what this data directory's own audits remember of the lost blocks."""
     seen = TrustStore(data_dir.audits, chain.network_id).own().seen
-    (data_dir.audits / f"{chain.network_id.hex()}.headers").unlink(missing_ok=True)
+    headers = data_dir.audits / f"{chain.network_id.hex()}.headers"
+    headers.unlink(missing_ok=True)
+    sync_files([headers])
     if seen is None or chain.block_hash(seen.height) == seen.block_hash:
         return []
     link = data_dir.audits / f"{chain.network_id.hex()}.link"
     record = link.replace(link.with_suffix(f".abandoned-{seen.height}"))
+    sync_files([record])
     return [f"your own audits remembered the lost checkpoint {seen.height}, which is now in {record}"]
 
 

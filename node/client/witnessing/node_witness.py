@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,6 +24,7 @@ from ..base.checkpoint_status import BLOCKS_BETWEEN
 from ..base.errors import UsageError
 from ..base.low_level_client import NodeApi
 from ..submitting.confusable_key_names import note_with_key_name
+from ..submitting.outbox import Outbox
 from .witness import Witness, WitnessReport
 
 if TYPE_CHECKING:
@@ -46,7 +48,7 @@ class NodeWitness:
         """Prepare to vote with the key of `admin`, and to name the key `publisher` unless the name is empty."""
         self._new_witness = partial(
             _NamingWitness,
-            author=admin,
+            author=replace(admin, outbox=Outbox.of(data_dir).root),
             data_dir=data_dir,
             every=BLOCKS_BETWEEN,
             depth=depth,

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
 from ....media.files.atomic_write import sync_folder, write_durably
+from ....media.files.synced import make_folders
 from ....media.system.file_access import sync_descriptor
 from ....media.system.file_locks import lock
 from ..base.errors import CheckFailedError
@@ -172,11 +173,12 @@ class VoteFile:
 
     @contextmanager
     def _locked(self) -> Iterator[BinaryIO]:
-        self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+        make_folders(self.path.parent, mode=PRIVATE_MODE)
         while True:
             with self.path.open("a+b") as file:
                 lock(file.fileno(), wait=True)
                 if os.path.samestat(os.fstat(file.fileno()), self.path.stat()):  # else `abandon` replaced it
+                    sync_descriptor(file.fileno())  # a killed process may have left its last vote unsynced
                     sync_folder(self.path.parent)
                     yield file
                     return
@@ -194,7 +196,6 @@ class VoteFile:
         with self._locked():
             votes = self.read()
             record = dict.fromkeys((*self.abandoned(), *filter(is_lost, votes)))
-            self.abandoned_path.parent.mkdir(mode=PRIVATE_MODE, exist_ok=True)
             write_durably(self.abandoned_path, b"".join(vote.encode() for vote in record))
             write_durably(self.path, b"".join(vote.encode() for vote in votes if not is_lost(vote)))
 

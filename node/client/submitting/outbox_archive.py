@@ -1,0 +1,82 @@
+"""Keeps the outbox's entries for batches that a producer has deleted, so that their links survive a restore.
+
+A link names a signed statement, and restoring a backup can take even a final one off the chain. An entry moves here
+unchanged, and moves back if the node has lost its batch. The usual work of a round reads only the newest entry.
+
+    outbox/archive/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/, with its block and its size on disk
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ....media.files.atomic_write import sync_folder
+from ....media.files.synced import make_folders
+from .outbox import PRIVATE_MODE, Outbox, OutboxBatch
+
+FOLDER: Final = "archive"
+ARCHIVE_BYTES_MAX: Final = 256 * 2**20
+"""Most disk space for one network's entries. That is about 1,000 batches of 1,000 images."""
+DISK_BLOCK_BYTES: Final = 4_096
+_ENTRY: Final = re.compile(r"[0-9]{12}-[0-9]+-[0-9a-f]+")
+
+
+class OutboxArchive:
+    """The archived batches of one network."""
+
+    def __init__(self, outbox: Outbox, network: bytes) -> None:
+        self._groups = outbox.root / "groups"
+        self._folder = outbox.root / FOLDER / network.hex()
+
+    def newest_first(self) -> list[OutboxBatch]:
+        return _entries(self._folder, "*")
+
+    def add(self, group: OutboxBatch, height: int) -> None:
+        """Move a batch here from the outbox. Raise RefusedError if another process is working on it."""
+        blocks = 1 + sum(-(-path.stat().st_size // DISK_BLOCK_BYTES) for path in group.path.iterdir())
+        make_folders(self._folder, mode=PRIVATE_MODE)
+        _move(group, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{group.path.name}")
+
+    def trim(self) -> None:
+        """Delete the oldest batches beyond `ARCHIVE_BYTES_MAX`."""
+        used_bytes = 0
+        for group in self.newest_first():
+            used_bytes += int(group.path.name.split("-")[1])
+            if used_bytes > ARCHIVE_BYTES_MAX:
+                group.drop()
+
+    def take_back(self, group: OutboxBatch) -> None:
+        """Move an archived batch back into the outbox."""
+        make_folders(self._groups)
+        with suppress(FileNotFoundError):  # another process has moved it
+            _move(group, self._groups / group.path.name.split("-")[2])
+
+
+def with_archived(outbox: Outbox) -> list[OutboxBatch]:
+    """Return every batch that could be sent again: those in the outbox, and the archived ones of all networks."""
+    return [*outbox.groups(), *_entries(outbox.root / FOLDER, "*/*")]
+
+
+def _entries(folder: Path, pattern: str) -> list[OutboxBatch]:
+    paths = (path for path in folder.glob(pattern) if _ENTRY.fullmatch(path.name))
+    return [OutboxBatch(path) for path in sorted(paths, key=lambda path: path.name, reverse=True)]
+
+
+def _move(group: OutboxBatch, target: Path) -> None:
+    """Rename an entry. If the batch was submitted again and is there too, add only the files that it lacks."""
+    is_duplicate = target.exists()
+    with group.locked():
+        if is_duplicate:
+            for path in list(group.path.iterdir()):
+                if path.suffix in {".statement", ".withdrawn"} and not (target / path.name).exists():
+                    path.rename(target / path.name)
+            sync_folder(target)
+        else:
+            group.path.rename(target)
+    sync_folder(target.parent)
+    sync_folder(group.path.parent)
+    if is_duplicate:
+        group.drop()

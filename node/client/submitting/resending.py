@@ -1,0 +1,83 @@
+"""Sends a key's lost statements again under their old sequence numbers, so that its batches keep their links.
+
+A link names a statement, whose id covers its sequence number, and a node accepts a key's statements only in order.
+The saved statements of all lost batches are therefore sent as one sequence. A number in between may have belonged to
+something that is not sent again, such as a withdrawn batch or a change of roles. A `cancel` statement uses it up.
+That has no other effect, and nodes do not count it as equivocation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.enums_and_permissions import Kind
+from ..base.node_requests import NodeRefused
+from .delivery import SEQUENCE_REFUSALS, BatchDelivery
+from .key_rotation_lookup import NO_ROLE, advice_without_role
+from .sequence_numbers import next_sequence, status_if_held
+
+if TYPE_CHECKING:
+    from ....consensus.statement import Statement
+    from ..base.low_level_client import NodeApi
+
+GAP_MAX: Final = 10_000
+"""Most consecutive numbers that are used up to keep a link, because each stays on the chain."""
+
+
+async def resend_in_order(
+    client: NodeApi, author: bytes, deliveries: Sequence[BatchDelivery], warn: Callable[[str], object]
+) -> None:
+    """Send those saved statements of an author's batches that can keep their ids. `BatchDelivery.run` does the rest.
+
+    Raises:
+        ClientError: the sequence broke off. Running the deliveries now would sign later batches anew.
+    """
+    following, skipped = await next_sequence(client, author), 0
+    saved = [
+        (item, delivery) for delivery in deliveries for item in await delivery.lost_statements(following)
+    ]
+    senders = {statement.id: delivery for statement, delivery in saved}
+    try:
+        for statement in await _sendable(client, (statement for statement, _ in saved)):
+            if statement.sequence - following > GAP_MAX:
+                break
+            await senders[statement.id].resend(statement)
+            skipped += statement.sequence - following
+            following = statement.sequence + 1
+    except NodeRefused as error:
+        if error.code == NO_ROLE:
+            error.advice = await advice_without_role(client, author)
+        if error.code not in SEQUENCE_REFUSALS:  # else another program has taken the numbers
+            raise
+    finally:
+        if skipped:
+            warn(
+                f"{skipped:,} of the lost statements of key {author.hex()[:16]} cannot be sent again; "
+                "repeat any withdrawal, grant or other change that this key made between the lost batches"
+            )
+
+
+async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Statement]:
+    """Return, in order, the parts whose stages the node has or can get, together with those stages."""
+    valid: dict[bytes, Statement] = {}
+    last = -1
+    # Two have the same number only after an earlier loss, and then the newer one counts.
+    for statement in sorted(saved, key=lambda item: (item.sequence, -item.header.claimed_time_ms)):
+        others = [await status_if_held(client, name) for name in _references(statement) - valid.keys()]
+        if statement.sequence > last and all(others):
+            valid[statement.id], last = statement, statement.sequence
+    needed: set[bytes] = set()
+    for statement in reversed(valid.values()):
+        if statement.kind is Kind.IMAGE_BATCH or statement.id in needed:
+            needed |= {statement.id, *_references(statement)}
+    return [statement for statement in valid.values() if statement.id in needed]
+
+
+def _references(statement: Statement) -> set[bytes]:
+    from ....consensus.payloads import Stage
+    from ....consensus.statement import ABSENT
+
+    if (batch := statement.header.batch) is None:
+        return set(Stage.decode(statement.payload).inputs)
+    return {batch.model, batch.clustering, batch.filter} - {ABSENT}

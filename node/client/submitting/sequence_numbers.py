@@ -1,0 +1,81 @@
+"""Keeps a client from signing two statements with one sequence number, which nodes report as equivocation.
+
+An honest key could do so in three ways. A node up to release 0.8.0 may offer a number that is used. Two programs may
+ask for a number at the same moment. And a saved statement may be sent after another one has taken its number.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ....media.files.locks import file_lock
+from ..base.errors import NotFoundError
+from ..base.responses import Receipt
+
+if TYPE_CHECKING:
+    from ....consensus.statement import Statement
+    from ..base.low_level_client import NodeApi
+    from ..base.responses import StatementStatus
+
+LOCK_POLL_SECONDS: Final = 0.02
+LOCK_POLLS_MAX: Final = 500
+"""After ten seconds a program signs without the lock, so that a stopped process cannot hold up a revocation."""
+
+
+async def next_sequence(client: NodeApi, author: bytes) -> int:
+    """Return the number for the author's next statement.
+
+    An old node misses the statements that are mined while it answers. Its next answer has them, so it is asked twice,
+    unless the number follows the last statement that this client sent.
+    """
+    offered = (await client.account(author)).next_sequence
+    if (last := client.last_accepted.get(author)) is not None:
+        sequence, statement_id = last
+        if offered == sequence + 1:
+            return offered
+        if offered <= sequence and await status_if_held(client, statement_id):
+            offered = sequence + 1
+    return max(offered, (await client.account(author)).next_sequence)
+
+
+async def is_superseded(client: NodeApi, statement: Statement) -> bool:
+    """Return whether another statement has taken the number of a saved one, which must then not be sent."""
+    if await next_sequence(client, statement.author) <= statement.sequence:
+        return False
+    return await status_if_held(client, statement.id) is None
+
+
+async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatus | None:
+    """Return the status of a submitted statement, or None if the node lacks the statement or has dropped it."""
+    try:
+        status = await client.statement(statement_id)
+    except NotFoundError:
+        return None
+    return None if status.receipt is Receipt.REFUSED else status
+
+
+@asynccontextmanager
+async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None]:
+    """Make the programs that share an outbox and a key take turns. Hold it from choosing a number until the node has it.
+
+    The lock lies beside the outbox, because a restore does not fill an outbox that exists.
+    """
+    with ExitStack() as stack:
+        for _ in range(LOCK_POLLS_MAX):
+            if outbox is None or _try_lock(stack, outbox.with_name(f"signing-{author.hex()[:16]}.lock")):
+                break
+            await asyncio.sleep(LOCK_POLL_SECONDS)
+        yield
+
+
+def _try_lock(stack: ExitStack, path: Path) -> bool:
+    """Return False if another program has the lock. A data directory that is missing or read-only has no locks."""
+    try:
+        stack.enter_context(file_lock(path))
+    except OSError as error:
+        return not isinstance(error, BlockingIOError)
+    return True

@@ -1,0 +1,145 @@
+"""An honest key signs no sequence number twice, and its lost batches come back under their old numbers."""
+
+import asyncio
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+
+from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Cancel
+from facechain.node.client.base.errors import UnreachableError
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.submitting.statement_signing import Author
+from facechain.node.client.witnessing.checkpoint_signer import CheckpointSigner
+from facechain.node.client.witnessing.vote_file import Vote, VoteFile
+from facechain.node.keys.keystore import Keystore
+from support.chain import ADMIN, SUBMITTER
+from support.commands import output
+from support.submitting import images, serve, submit
+
+
+def lag(monkeypatch, answers):
+    """Make the next `answers` offer the number 0, as release 0.8.0 does if a block arrives while it answers."""
+    account, left = NodeApi.account, [True] * answers
+
+    async def stale(client, key):
+        found = await account(client, key)
+        return replace(found, next_sequence=0) if left and left.pop() else found
+
+    monkeypatch.setattr(NodeApi, "account", stale)
+
+
+async def say(client, note, *, key=SUBMITTER, outbox=None):
+    author = Author(key=key, network_id=None, outbox=outbox)
+    return await author.say(client, Kind.CANCEL, Cancel(note=note), wait=0, timeout=0)
+
+
+@pytest.fixture
+def publish(capsys, tmp_path, keeper):
+    return lambda number: output(
+        capsys, *submit(images(tmp_path / str(number), 1, start=number), "--wait", "1")
+    )
+
+
+@pytest.fixture
+def restore(monkeypatch, tmp_path):
+    def restored():
+        node = stack.push(serve(monkeypatch, tmp_path / "objects"))
+        node.node.blocks_after_submit = 1
+        return node
+
+    with ExitStack() as stack:
+        yield restored
+
+
+def resumed(capsys):
+    return [item["batch"] for item in output(capsys, "submit", "--resume")["receipts"]]
+
+
+def test_new_command_does_not_believe_one_stale_answer(publish, keeper, monkeypatch):
+    publish(0)
+    lag(monkeypatch, 1)
+    assert (publish(1)["complete"], len(keeper.node.equivocations)) == (True, 0)
+
+
+async def test_client_remembers_the_number_that_it_used(keeper, monkeypatch):
+    lag(monkeypatch, 100)
+    async with NodeApi(keeper.url, token=keeper.token) as client:
+        for note in "abc":
+            await say(client, note)
+    assert (keeper.node.pool.offered_sequence(SUBMITTER.public), len(keeper.node.equivocations)) == (3, 0)
+
+
+async def test_programs_with_one_outbox_take_turns(keeper, tmp_path):
+    async def program(note):
+        async with NodeApi(keeper.url, token=keeper.token) as client:
+            await say(client, note, outbox=tmp_path / "outbox")
+
+    await asyncio.gather(*map(program, "abcd"))
+    assert (keeper.node.pool.offered_sequence(SUBMITTER.public), len(keeper.node.equivocations)) == (4, 0)
+
+
+async def test_saved_vote_whose_number_is_taken_gets_a_new_one(keeper, tmp_path):
+    file = VoteFile(tmp_path / "votes.jsonl")
+    async with NodeApi(keeper.url, token=keeper.token) as client:
+        keeper.seal(2)
+        with file.held() as votes:
+            votes.keep(Vote(height=2, hash=keeper.block_hash(2), sequence=0, time_ms=1))
+        signer = CheckpointSigner(ADMIN, keeper.genesis.network_id, file)
+        await signer.vouch(client, 1)
+        await signer.vouch(client, 2)
+    assert (file.read()[-1].sequence, len(keeper.node.equivocations)) == (1, 0)
+
+
+def test_links_survive_a_lost_statement_between_the_batches(publish, keeper, restore, capsys):
+    first = publish(0)["batch"]
+    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, Cancel(note="from elsewhere"), sequence=1)]))
+    second = publish(1)["batch"]
+    restore()
+    assert run(["submit", "--resume"]) == 0
+    out, err = capsys.readouterr()
+    assert (first in out, second in out, "1 of the lost statements" in err) == (True, True, True)
+
+
+def test_final_batches_come_back_although_another_data_directory_was_restored(
+    publish, restore, capsys, data_dir
+):
+    receipts = [publish(0), publish(1)]
+    Keystore(data_dir / "keys").add("admin", ADMIN, None)
+    output(capsys, "checkpoint", "create", str(receipts[1]["parts"][0]["height"]), "--key", "admin")
+    assert (resumed(capsys), len(list(data_dir.glob("outbox/groups/*/final")))) == ([], 2)
+    restore()
+    assert resumed(capsys) == [item["batch"] for item in receipts]
+
+
+def fail_once(monkeypatch):
+    original = NodeApi.submit
+
+    async def dropped(*_):
+        monkeypatch.setattr(NodeApi, "submit", original)
+        raise UnreachableError("the connection was dropped")
+
+    monkeypatch.setattr(NodeApi, "submit", dropped)
+
+
+def test_failure_of_one_lost_batch_costs_no_link(publish, restore, capsys, monkeypatch):
+    ids = [publish(number)["batch"] for number in range(2)]
+    restore()
+    fail_once(monkeypatch)
+    assert run(["submit", "--resume"]) == 4
+    capsys.readouterr()
+    assert resumed(capsys) == ids
+
+
+def test_link_that_cannot_be_kept_is_named_with_the_new_one(publish, restore, capsys, monkeypatch):
+    old = publish(0)["link"]
+    node = restore()
+    publish(1)
+    fail_once(monkeypatch)
+    assert run(["submit", "--resume"]) == 4
+    assert run(["submit", "--resume"]) == 0
+    out, err = capsys.readouterr()
+    new = err.partition(f"{old} no longer works, and the new link is ")[2].split()[0]
+    assert (new in out, new != old, len(node.node.equivocations)) == (True, True, 0)
