@@ -1,7 +1,8 @@
 """`facechain produce` generates or reads, filters, clusters, stores and registers a batch of faces."""
 
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -433,11 +434,13 @@ def produce(
             _warn(producer)
             run_rounds(producer, out, schedule, deliver, as_json=as_json, verbose=verbose)
         return
-    with _open_producer(making, target.data_dir, key, out, schedule) as producer, bars() as report:
+    with _open_producer(making, target.data_dir, key, out, schedule) as producer, ExitStack() as run:
         warnings = _warn(producer)
         if submit and key and not out.exists():
             check_model(producer, target, ledger_key_info(target.data_dir, key).public)
-        with producer.batch(out, report) as batch:
+        with bars() as report:
+            # The run ends last, so that the same command continues after a stop during the wait.
+            batch = run.enter_context(producer.batch(out, report))
             if seed_file := _seed_file(producer, batch):
                 say(f"the seed of this private batch is kept in {seed_file}")
             if submit and key:
@@ -450,9 +453,9 @@ def produce(
                     with_objects=not asked.no_objects,
                     title=asked.title,
                 )
-    _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
-    if receipt is not None and wait is Wait.FINAL:
-        await_final(target, [receipt])
+        _report(producer, batch, receipt, warnings, as_json=as_json, verbose=verbose)
+        if receipt is not None and wait is Wait.FINAL:
+            await_final(target, [receipt])
 
 
 def _folder_of_title(title: str | None) -> Path:
@@ -480,6 +483,7 @@ def _open_producer(
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.seed_store import SeedStore
+    from ...node.client.submitting.folder_draft import draft_of_folder
     from ...node.client.submitting.outbox import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
@@ -500,6 +504,7 @@ def _open_producer(
             source=source,
             seeds=SeedStore(folder=data_dir.seeds),
             was_submitted_privately=Outbox.of(data_dir).keeps_seed_private,
+            find_submitted=partial(draft_of_folder, Outbox.of(data_dir)),
             names_folder=data_dir.names,
             draws_seeds=asked.seed is None,
             store=store,

@@ -1,6 +1,7 @@
 """Writes a batch of generated images to a folder (layout: docs/formats.md).
 
-The folder is built under a temporary name and then renamed, so an incomplete one never has the final name.
+The folder is built under a temporary name, synced and then renamed. An incomplete one therefore never has the final
+name, even after a power cut.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from pathlib import Path
 from ...consensus.image_records import Record, Records
 from ...media.dataset.batch_file import FORMAT
 from ...media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
-from ...media.files.atomic_write import Durability, write_file
+from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ...media.files.synced import make_folders, sync_tree
 from ...media.pixels.perceptual_hashing import perceptual_hashes
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage
 from ...media.pixels.pixel_hashing import pixel_hash
@@ -176,16 +178,25 @@ def building_path(path: Path) -> Path:
     return path.with_name(f".{path.name}.building")
 
 
+def start_building(path: Path) -> Path:
+    """Create and return the folder in which the batch `path` is built, in place of that of a stopped run."""
+    building = building_path(path)
+    shutil.rmtree(building, ignore_errors=True)
+    make_folders(path.parent)
+    (building / IMAGES).mkdir(parents=True)
+    return building
+
+
 @contextmanager
 def building_folder(path: Path) -> Iterator[Path]:
     """Provide a folder in which to build a batch. It is renamed to `path` at the end, or removed after an error."""
     check_new(path)
-    building = building_path(path)
-    shutil.rmtree(building, ignore_errors=True)
-    (building / IMAGES).mkdir(parents=True)
+    building = start_building(path)
     try:
         yield building
+        sync_tree(building)
         building.rename(path)
+        sync_folder(path.parent)
     except BaseException:
         shutil.rmtree(building, ignore_errors=True)
         raise

@@ -3,7 +3,7 @@
 An object's name is its SHA-256 in hex, and its path is `HEX[0:2]/HEX`. Every read verifies the hash.
 """
 
-# ruff: noqa: PTH103, PTH116, PTH120 - paths as objects would double the time of a small image
+# ruff: noqa: PTH103, PTH120, PTH123 - paths as objects would double the time of a small image
 
 from __future__ import annotations
 
@@ -11,12 +11,14 @@ import contextlib
 import hashlib
 import os
 import secrets
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
+from pathlib import Path
 from typing import Any, Final
 
-from ...media.files.atomic_write import Durability, write_file
+from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ...media.files.synced import make_folders, sync_files
 from ...media.system.install_hints import install_hint
 from ..errors import ImageStoreError, MissingPackageError
 
@@ -91,7 +93,7 @@ class ImageStore:
             ).with_values(got=f"{self.url}: {error}") from error
 
     def put(self, data: bytes) -> bytes:
-        """Store bytes and return their SHA-256. Storing the same bytes again leaves the same file."""
+        """Store bytes and return their SHA-256. A damaged file of that name is replaced. Only `put_all` syncs."""
         if len(data) > MAX_OBJECT_BYTES:
             raise ImageStoreError(
                 f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
@@ -101,7 +103,7 @@ class ImageStore:
         try:
             if self._has_buckets:  # asking whether the object exists would take longer than sending it
                 self._files.pipe_file(final, data)
-            elif self._size(final) == len(data):
+            elif self._holds(final, data):
                 return name
             elif self._is_local:
                 _write_local(final, data)
@@ -114,14 +116,13 @@ class ImageStore:
         return name
 
     def put_all(self, files: Iterable[bytes]) -> None:
-        """Store each of `files` as `put` does, and stop at the first error. A bucket gets several at a time."""
+        """Store each of `files` as `put` does, and sync them as a group. A bucket gets several at a time."""
         waiting = iter(files)
-        for data in islice(
-            waiting, 1 if self._has_buckets else None
-        ):  # the first request sets up the session
-            self.put(data)
+        # The first request to a bucket sets up the session.
+        names = [self.put(data) for data in islice(waiting, 1 if self._has_buckets else None)]
         with ThreadPoolExecutor(PARALLEL_UPLOADS, thread_name_prefix="upload") as pool:
-            list(pool.map(self.put, waiting))
+            names += pool.map(self.put, waiting)
+        self._sync(names)
 
     def remove(self, names: Iterable[bytes]) -> None:
         """Delete the image files with these hashes. One that is not stored is passed over."""
@@ -130,7 +131,8 @@ class ImageStore:
             with contextlib.suppress(FileNotFoundError):
                 self._files.rm_file(self.path(name))
 
-        waiting = iter(names)
+        listed = list(names)
+        waiting = iter(listed)
         try:
             for name in islice(waiting, 1 if self._has_buckets else None):  # as in `put_all`
                 remove_one(name)
@@ -138,12 +140,26 @@ class ImageStore:
                 list(pool.map(remove_one, waiting))
         except Exception as error:  # see `check`
             raise ImageStoreError(f"cannot delete images in the image store {self.url}: {error}") from error
+        self._sync(listed)
 
-    def _size(self, path: str) -> int | None:
+    def _sync(self, names: Sequence[bytes]) -> None:
+        """Sync the local files with these hashes, or their deletion."""
+        if not self._is_local or not Path(self._root).is_dir():
+            return
         try:
-            return os.stat(path).st_size if self._is_local else int(self._files.info(path)["size"])
+            sync_files(map(self.path, names))
+            sync_folder(Path(self._root))
+        except OSError as error:
+            raise ImageStoreError(f"cannot write to the image store {self.url}: {error}") from error
+
+    def _holds(self, path: str, data: bytes) -> bool:
+        try:
+            if not self._is_local:
+                return int(self._files.info(path)["size"]) == len(data)
+            with open(path, "rb") as file:  # after a power cut, a file of the right size may have only zeros
+                return file.read(len(data) + 1) == data
         except FileNotFoundError:
-            return None
+            return False
 
     def _put_file(self, final: str, data: bytes) -> None:
         """Write `data` to a temporary file and rename it to `final`, so that a crash leaves no partial file."""
@@ -188,5 +204,6 @@ def _write_local(final: str, data: bytes) -> None:
     try:
         write_file(final, data, durability=Durability.NONE)
     except FileNotFoundError:  # the first object of its folder
+        make_folders(Path(final).parent.parent)
         os.makedirs(os.path.dirname(final), exist_ok=True)
         write_file(final, data, durability=Durability.NONE)

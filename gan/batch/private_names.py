@@ -13,6 +13,7 @@ from pathlib import Path
 from ...media.dataset.layout import IMAGES
 from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import Durability, write_file
+from ...media.files.synced import make_folders
 from ..faces.generation import image_name
 from .image_folder import ImageFolder
 
@@ -35,6 +36,6 @@ def keep_names(folder: Path, source: ImageFolder, indices: Sequence[int], *, bat
     )
     path = folder / f"{batch_name[:40]}-{hashlib.sha256(content).hexdigest()[:16]}.jsonl"
     for level in (folder.parent, folder):
-        level.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folders(level, mode=0o700)
     write_file(path, content, mode=0o600, durability=Durability.NAME)
     return path

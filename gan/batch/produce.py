@@ -22,6 +22,7 @@ import numpy as np
 from ...consensus.enums_and_permissions import StageType
 from ...media.dataset.layout import CLUSTERING_FOLDER
 from ...media.errors import MarkError
+from ...media.files.synced import make_folders
 from ...media.watermark.interface import Watermarks, embed_in
 from ...media.watermark.registration_code import watermark_code
 from ..clusters.clustering import WITHHELD, Clustering, ClusteringOptions, SmallClusters, cluster_features
@@ -54,6 +55,7 @@ from .selection import Progress, Selection, select_images
 
 if TYPE_CHECKING:
     from ..device import Device
+    from .damaged_folder import DamagedFolder
     from .unfinished_run import UnfinishedRun
 
 ResultT = TypeVar("ResultT")
@@ -112,6 +114,7 @@ def produce(
     run: UnfinishedRun | None = None,
     keep_names: Callable[[Sequence[int]], str | None] = lambda _: None,
     label_secret: Callable[[], bytes] = secrets.token_bytes,
+    damaged: DamagedFolder | None = None,
 ) -> ProducedBatch:
     """Make a batch in the folder `out` from the images of `loaded`, without those that `release_filter` rejects.
 
@@ -121,13 +124,12 @@ def produce(
     hashed, so the same seed gives different files.
     `fit_clusters` may lower the number of clusters, once the number of images is known. The candidates are saved in
     `run`, and those that it already has are not generated again. `keep_names` gets the chosen indices.
-    `label_secret` returns the secret from which the salt of the labels is derived.
+    `label_secret` returns the secret from which the salt of the labels is derived. With `damaged`, `out` is repaired.
     """
-    options = options.for_source(loaded)
     job = _Job(
         loaded=loaded,
         model_stages=model_stages,
-        options=options,
+        options=options.for_source(loaded),
         device=device,
         release_filter=release_filter,
         store=store,
@@ -135,7 +137,7 @@ def produce(
         watermarks=watermarks,
         label_secret=label_secret,
     )
-    job.check(out, fit_clusters)
+    job.check(out, fit_clusters, is_new=damaged is None)
     engine = engine or job.local_engine()
     if mark is not None:
         engine = MarkingEngine(engine, mark=mark, store=store)
@@ -145,7 +147,7 @@ def produce(
         else:
             spool, log = stack.enter_context(run.candidate_files())
         selection = job.select(engine, spool, log, fit_clusters)
-        with building_folder(out) as folder:
+        with building_folder(out) if damaged is None else damaged.repairing() as folder:
             batch = job.write(folder, engine, selection, annotate, keep_names)
             write_title(folder, options.title)
             if run is not None:
@@ -175,9 +177,10 @@ class _Job:
         """The folder that the images are taken from, or None if they are generated."""
         return self.loaded if isinstance(self.loaded, ImageFolder) else None
 
-    def check(self, out: Path, fit_clusters: FitClusters) -> None:
+    def check(self, out: Path, fit_clusters: FitClusters, *, is_new: bool) -> None:
         """Check the output path, the options and the image store, before any time is spent on the images."""
-        check_new(out)
+        if is_new:
+            check_new(out)
         if self.declared is None:
             self._fit(fit_clusters, self.options.count)
         elif self.options.publish_labels:
@@ -186,7 +189,7 @@ class _Job:
             self.watermarks.check_size(self.loaded.width, self.loaded.height)
         if self.store is not None:
             self.store.check()
-        out.parent.mkdir(parents=True, exist_ok=True)
+        make_folders(out.parent)
 
     def _fit(self, fit_clusters: FitClusters, count: int) -> None:
         self.options = replace(self.options, clustering=fit_clusters(self.options.clustering, count))

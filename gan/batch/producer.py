@@ -20,10 +20,12 @@ from typing import Final, Self
 
 from ...consensus.latent_vectors import SEED_BYTES
 from ...consensus.statement import seed_commitment
+from ...media.files.synced import sync_tree
 from ...media.watermark.interface import Watermarks
 from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
 from ..recognition.real_people import Progress as OpenProgress
 from .build_release_filter import CalibratedFilter
+from .damaged_folder import CannotRepair, DamagedFolder, Submitted, is_damaged
 from .data_set import write_title
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
@@ -55,6 +57,8 @@ class BatchProducer:
     seeds: SeedStore
     was_submitted_privately: Callable[[bytes], bool] = lambda _: False
     """Says of a seed's commitment whether the author has submitted it with private batches only."""
+    find_submitted: Callable[[Path], Submitted | None] = lambda _: None
+    """Looks a batch folder up in the outbox, so that it can be repaired without its own description."""
     names_folder: Path | None = None
     """Where to keep the names that a private batch from a folder omits."""
     draws_seeds: bool
@@ -98,12 +102,12 @@ class BatchProducer:
     def batch(self, out: Path, on_progress: Progress = lambda *_: None) -> Iterator[ProducedBatch]:
         """Make the batch folder `out`, or continue its stopped run. The `with` block is for delivering it.
 
-        If the block fails, the next call yields the same batch at once.
+        If the block fails, the next call yields the same batch at once. A folder with empty or short files is repaired.
 
         Raises:
             BatchFolderError: `out` exists, or belongs to a stopped run of another batch.
         """
-        if not unfinished_folder(out).exists():
+        if not unfinished_folder(out).exists() and not is_damaged(out):
             check_new(out)
         with open_run(out) as run:
             yield self.with_filter()._complete(run, on_progress)  # noqa: SLF001 - an instance of this class
@@ -111,25 +115,33 @@ class BatchProducer:
     def _complete(self, run: UnfinishedRun, on_progress: Progress) -> ProducedBatch:
         is_drawn = self.draws_seeds and self.has_seed
         stopped = run.stopped_seed(self.description, self.seeds, is_seed_drawn=is_drawn)
-        counts = None if stopped is None else run.written()
-        if counts is None:
+        damaged = DamagedFolder.find(run.out, self.find_submitted)
+        counts = None if stopped is None or damaged is not None else run.written()
+        if damaged is not None:
+            damaged.check_privacy(public=self.description.options.public)
+        elif counts is None:
             check_new(run.out)
-        seed = stopped or (secrets.token_bytes(SEED_BYTES) if is_drawn else self.description.options.seed)
+        seed = stopped or self._first_seed(damaged, is_drawn=is_drawn)
         description = self.description.with_seed(seed)
         needed_people = self._guard_seed(seed, run.out) if self.has_seed else 0
-        if stopped is None:
+        if damaged is not None:
+            self.on_message(f"{run.out} has empty or short files, so its batch is made again to repair them")
+        elif stopped is None:
             self._warn_of_repeats(seed)
-            run.begin(description, is_seed_drawn=is_drawn)
         else:
             self.on_message(f"continuing the stopped run of {run.out}")
+        if stopped is None:
+            run.begin(description, is_seed_drawn=is_drawn)
         if counts is None:
-            batch = self._make(description, run, on_progress)
+            batch = self._make(description, run, on_progress, damaged)
         else:
             batch = ProducedBatch(path=run.out, **counts)
             write_title(run.out, description.options.title)
+            sync_tree(run.out)  # the stopped run may not have, and its candidates are deleted next
         run.drop_candidates()
         if needed_people and self._use(batch.next_first or 0).next_person < needed_people:
-            shutil.rmtree(run.out)  # it has the seed
+            if damaged is None:
+                shutil.rmtree(run.out)  # it has the seed
             run.clear()
             raise self._private_seed_error(seed, needed_people)
         if batch.blank:
@@ -140,6 +152,12 @@ class BatchProducer:
         if self.notes_seed_use and batch.next_first is not None:
             self.seeds.note_use(seed, self._use(batch.next_first))
         return replace(batch, seed=seed if self.has_seed else None)
+
+    def _first_seed(self, damaged: DamagedFolder | None, *, is_drawn: bool) -> bytes:
+        """Return the seed of a run that does not continue a stopped one."""
+        if not is_drawn:
+            return self.description.options.seed
+        return secrets.token_bytes(SEED_BYTES) if damaged is None else damaged.find_seed(self.seeds)
 
     def _guard_seed(self, seed: bytes, out: Path) -> int:
         """Keep the seed of a private batch, and refuse to publish one that was kept.
@@ -248,7 +266,11 @@ class BatchProducer:
         )
 
     def _make(
-        self, description: BatchDescription, run: UnfinishedRun, on_progress: Progress
+        self,
+        description: BatchDescription,
+        run: UnfinishedRun,
+        on_progress: Progress,
+        damaged: DamagedFolder | None,
     ) -> ProducedBatch:
         is_new = not run.holds_work
         try:
@@ -270,7 +292,12 @@ class BatchProducer:
                     run=run,
                     label_secret=self.seeds.label_secret,
                     keep_names=lambda indices: self._keep_names(run.out, indices),
+                    damaged=damaged,
                 )
+        except CannotRepair:
+            if is_new:  # so that the corrected command is not refused
+                run.clear()
+            raise
         except (CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError):
             # The options or the input are wrong, so make way for the corrected command. On a cluster, the fault may
             # be that of one worker, which must not cost the work of the others.

@@ -7,7 +7,7 @@ A round generates a batch, delivers it to a node and then counts it. The next ro
 one batch waits for a node. The count includes earlier runs in the same folder.
 
 Each step is idempotent: generating continues where it stopped, a complete folder is not written again, and a node is
-not sent what it already has. After a kill or a temporary failure, the step is simply repeated.
+not sent what it already has. After a kill, a power cut or a temporary failure, the step is simply repeated.
 """
 
 from __future__ import annotations
@@ -31,11 +31,13 @@ from ...consensus.image_records import Records
 from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
 from ...media.errors import FileRejected, SigningError
-from ...media.files.atomic_write import Durability, write_file
+from ...media.files.atomic_write import Durability, sync_folder, write_file
 from ...media.files.locks import file_lock
+from ...media.files.synced import make_folders
 from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord
+from .damaged_folder import has_empty_description
 from .imagestore import ImageStore
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder
@@ -84,7 +86,7 @@ class RoundsFolder:
         Raises:
             BatchFolderError: another producer uses the folder, or it holds batches that no producer node made.
         """
-        self.path.mkdir(parents=True, exist_ok=True)
+        make_folders(self.path)
         state = self.path / STATE_FILE
         if not state.exists() and ((self.path / BATCH_FILE).exists() or self.numbers()):
             raise BatchFolderError(
@@ -152,7 +154,10 @@ class RoundsFolder:
             if store is not None:
                 with suppress(FileNotFoundError, DecodeError):
                     store.remove(_records(folder).file_hashes())
-            shutil.rmtree(folder.rename(deleting))
+            folder.rename(deleting)
+            sync_folder(self.path)
+            shutil.rmtree(deleting)
+            sync_folder(self.path)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -203,6 +208,7 @@ class ProducerNode(Generic[ReceiptT]):
         """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
         with self._patiently(self.folder.claim):
             number, due = self.folder.delivered(), self.clock()
+            self._repair_earlier()
             self._delete_old(number)
             self._patiently(partial(self.folder.save_generator, self.producer.description.generator_sha256))
             while self.batches is None or number < self.batches:
@@ -216,6 +222,20 @@ class ProducerNode(Generic[ReceiptT]):
                 self._delete_old(number)
                 if number != self.batches:
                     gc.collect()  # a round's charts are reference cycles, and the tuned collector seldom runs
+
+    def _repair_earlier(self) -> None:
+        """Repair the folders that a power cut has emptied, or warn of them. Releases up to 0.8.0 did not sync them."""
+        for out in filter(has_empty_description, map(self.folder.of_round, self.folder.numbers())):
+            try:
+                with self.producer.batch(out):
+                    message = f"repaired {out}. If the node has lost its files too, send them with `facechain submit`"
+            except (ProducerError, OSError, SigningError) as error:
+                reason = error.message if isinstance(error, ProducerError) else error
+                message = (
+                    f"warning: {reason}. Repair it with the `facechain produce` options that made it, with "
+                    f"`--out {out}` and without --every, --batches and --keep, or delete it"
+                )
+            self.producer.on_message(message)
 
     def _round(self, number: int) -> Round[ReceiptT]:
         out, receipt = self.folder.of_round(number), None
@@ -231,7 +251,7 @@ class ProducerNode(Generic[ReceiptT]):
             except FileRejected as error:
                 if not was_written:
                     raise
-                # Images are not synced one by one, so a power cut can damage the newest folder.
+                # A service must go on, even if a waiting folder was damaged beyond what `_repair_earlier` mends.
                 aside = out.rename(out.with_name(f"{out.name}.damaged-{time.time_ns()}"))
                 self.producer.on_message(f"warning: moved a damaged batch to {aside}: {error}")
                 return self._round(number)

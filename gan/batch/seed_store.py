@@ -24,7 +24,8 @@ from typing import Final
 from ...consensus.statement import seed_commitment
 from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE
-from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ...media.files.atomic_write import Durability, write_file
+from ...media.files.synced import make_folders, sync_files
 from ..errors import ConfigError, ProducerError
 
 _UNWRITABLE: Final = frozenset(
@@ -65,7 +66,6 @@ class SeedStore:
                 f"cannot keep the seed of this private batch in {self.folder}: {error.strerror}",
                 hint="choose another --data-dir, or give a random --seed that you keep yourself",
             ) from error
-        sync_folder(self.folder.parent)
 
     def private_seed(self, commitment: bytes) -> bytes | None:
         """Return the private seed with this commitment, or None if it is not kept here."""
@@ -79,12 +79,16 @@ class SeedStore:
         return self.private_seed(seed_commitment(seed)) is not None
 
     def note_use(self, seed: bytes, use: SeedUse) -> None:
-        """Note a batch of this seed, if the folder can be written. The notes serve only for warnings."""
+        """Note a batch of this seed on the disk, if the folder can be written."""
+        path = self.seed_file(seed).with_suffix(".used")
         with suppress(OSError):
             self._create()
             if use not in self.uses(seed):
-                with self.seed_file(seed).with_suffix(".used").open("a", encoding="ascii") as file:
+                with path.open("a", encoding="ascii") as file:
+                    if path.read_bytes()[-1:] not in {b"", b"\n"}:  # a power cut tore the last line
+                        file.write("\n")
                     file.write(json.dumps(asdict(use)) + "\n")
+            sync_files([path])
 
     def uses(self, seed: bytes) -> list[SeedUse]:
         found = []
@@ -116,7 +120,7 @@ class SeedStore:
 
     def _create(self) -> None:
         for folder in (self.folder.parent, self.folder):
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_folders(folder, mode=0o700)
 
 
 def has_private_batch(parent: Path, commitment: bytes) -> bool:

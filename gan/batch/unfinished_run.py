@@ -19,8 +19,9 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from ...media.dataset.layout import MANIFEST_FILE
-from ...media.files.atomic_write import write_file
+from ...media.files.atomic_write import sync_folder, write_file
 from ...media.files.locks import file_lock
+from ...media.files.synced import make_folders
 from ..errors import BatchFolderError, ProducerError
 from ..faces.load_generator import file_digest
 from ..json_files import canonical_json, read_document
@@ -47,6 +48,8 @@ def discard_unfinished(out: Path) -> None:
     (unfinished_folder(out) / RUN_FILE).unlink(missing_ok=True)  # without it, the other files are ignored
     for folder in (building_path(out), unfinished_folder(out)):
         shutil.rmtree(folder, ignore_errors=True)
+    with suppress(FileNotFoundError):
+        sync_folder(out.parent)
 
 
 def stopped_description(out: Path) -> BatchDescription | None:
@@ -74,7 +77,7 @@ def open_run(out: Path) -> Iterator[UnfinishedRun]:
         BatchFolderError: another process is making that batch.
     """
     run = UnfinishedRun(out=out, folder=unfinished_folder(out))
-    run.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folders(run.folder, mode=0o700)
     with ExitStack() as stack:
         try:
             stack.enter_context(file_lock(run.folder / LOCK_FILE))

@@ -25,6 +25,7 @@ from ...media.dataset.layout import MANIFEST_FILE
 from ...media.dataset.people import portrait_columns
 from ...media.dataset.table import FILE_NAME, write_metadata
 from ...media.files.atomic_write import write_atomically
+from ...media.files.synced import make_folders, sync_files
 from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
 from ...media.pixels.png_encoding import PNG_COMPRESSION as PNG_COMPRESSION  # noqa: PLC0414 - released under this path
 from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - same
@@ -292,7 +293,7 @@ def write_images(
         ConfigError: `out` contains other PNG files, or a file of the user's that would be replaced. Nothing has been
             changed then.
     """
-    out.mkdir(parents=True, exist_ok=True)
+    make_folders(out)
     started = time.monotonic()
     indices = range(first, first + count)
     present = present_images(out, indices)
@@ -314,6 +315,7 @@ def write_images(
         (out / image_name(index)).write_bytes(data)
         described[index] = describe_object(data)
         on_image()
+    sync_files(f"{out}/{image_name(index)}" for index in indices)
     _delete(leftovers)
     objects = [described[index] for index in indices]
     manifest = manifest_bytes(objects)

@@ -23,6 +23,7 @@ from ...media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, ST
 from ...media.dataset.people import PERSON, PERSON_ID
 from ...media.dataset.table import FILE_NAME
 from ...media.files.atomic_write import write_file
+from ...media.files.cut_short import is_cut_short
 from ...media.pixels.limits import ImageRejected
 from ...media.pixels.pixel_hashing import decode_image
 from ...media.pixels.png_encoding import encode_png
@@ -66,8 +67,10 @@ def kept_image(path: Path, pixels: Pixels) -> bytes | None:
         ConfigError: the file has another image.
     """
     found, expected = path.read_bytes(), encode_png(pixels)
-    if expected.startswith(found):
-        return found if found == expected else None
+    if found == expected:
+        return found
+    if is_cut_short(found, expected):
+        return None
     # Another version of the PNG library may have compressed the same pixels.
     with suppress(ImageRejected):
         image = decode_image(found)

@@ -347,6 +347,7 @@ def _indices(names: Sequence[str]) -> list[int]:
 
 
 def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFolder:
+    _check_not_emptied(source)
     content = _json(source, BATCH_FILE, FORMAT)
     facts = BatchFields(content, source.describe(BATCH_FILE))
     records = _records(source, facts)
@@ -380,6 +381,16 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
         clustering=facts.reference("clustering", stages),
         filter=facts.reference("filter", stages),
     )
+
+
+def _check_not_emptied(source: Source) -> None:
+    """Raise BatchRejected if a power cut has emptied a produced folder. Releases up to 0.8.0 did not sync it."""
+    files = {RECORDS_FILE: RECORD_BYTES * IMAGES_MAX, MANIFEST_FILE: MANIFEST_BYTES_MAX}
+    if all(name in source.names and not source.read(name, max_bytes=most) for name, most in files.items()):
+        raise BatchRejected(
+            f"{source.describe(RECORDS_FILE)} and other files of the batch are empty, as after a power cut",
+            advice="repeat the `facechain produce` command that made the folder, which repairs it",
+        )
 
 
 def _records(source: Source, facts: BatchFields) -> Records:
