@@ -12,6 +12,7 @@ from typing import Final
 from ...consensus.base.exit_codes import ReportedError
 from ...media.files.atomic_write import Durability, write_file
 from ...media.files.permissions import describe_open, make_private
+from ...media.files.synced import make_folders
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -34,8 +35,7 @@ class UnsafePermissions(ReportedError):
 
 def make_private_directory(path: Path) -> None:
     """Create a folder with mode 0700, and any parents. Raises UnsafePermissions if it exists and others have access."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
+    make_folders(path, mode=DIRECTORY_MODE)
     _check_mode(path, path.stat(), DIRECTORY_MODE)
 
 

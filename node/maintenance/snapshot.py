@@ -32,6 +32,7 @@ from ...consensus.state_transition import genesis_block
 from ...consensus.upgrade import SUPPORTED_VERSIONS
 from ...consensus.validation import check_body, check_header, check_seal
 from ...media.files.atomic_write import staged
+from ...media.files.synced import make_folders
 from ..index.block_store import write_header_and_body
 from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
 from ..settings.run_as_data_dir_owner import access_to
@@ -143,7 +144,7 @@ def import_snapshot(
     MaintenanceRefused if a store exists, or if the snapshot's last block or network is not the required one.
     Also raises StoreLocked, NewerReleaseNeeded, SnapshotDamage or StoreError.
     """
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    make_folders(folder, mode=0o700)
     with InstanceLock.acquire(folder):
         if (folder / DATA_NAME).exists() and (folder / DATA_NAME).stat().st_size:
             raise MaintenanceRefused(f"{folder} already contains a store; choose another --data-dir")

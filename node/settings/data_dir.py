@@ -171,10 +171,11 @@ class DataDir:
                 store. The error then names all secrets that are open.
         """
         from ...media.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
+        from ...media.files.synced import make_folders  # noqa: PLC0415 - as above
 
         for folder in (self.root, self.store, self.keys):
             try:
-                folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+                make_folders(folder, mode=PRIVATE_MODE)
             except OSError as error:
                 raise DataDirError(
                     f"cannot create the folder {folder}: {error.strerror}; choose another --data-dir"

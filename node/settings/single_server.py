@@ -3,28 +3,36 @@
 The directory gets two keys. The administrator's key votes for checkpoints and grants roles, and the publisher's key
 mines and registers images. They differ so that the first can leave the server when the network grows, while the
 second stays the author of all earlier batches.
+
+The genesis is written first, under another name, and gets its own name last. Until then no network exists, and that
+file shows which keys belong to the unfinished attempt. The next attempt sets them aside, and starts again.
 """
 
 from __future__ import annotations
 
 import os
-from contextlib import ExitStack
+import shutil
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final, Self
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...consensus.base.signing import LedgerKey
-from ...media.files.atomic_write import write_file
-from ..keys.keystore import Keystore
+from ...media.files.atomic_write import sync_folder, write_file
+from ...media.files.locks import FOLDER_FLAGS, acquire
+from ...media.files.synced import make_folders, sync_files
+from ..keys.keystore import Keystore, KeystoreError
 from .config import SETTINGS, NodeConfig, SettingsError, render_config
-from .data_dir import DataDir, DataDirError
-from .genesis_file import GenesisDocument, write_document
+from .data_dir import PRIVATE_MODE, DataDir, DataDirError
+from .genesis_file import GenesisDocument, read_document, write_document
 
 ADMIN_KEY: Final = "admin"
 PUBLISHER_KEY: Final = "publisher"
 WITNESS_DEPTH: Final = 0
 """No block of a network's only miner goes stale, and a block is on disk before the witness hears of it."""
+UNFINISHED_GENESIS: Final = "genesis.unfinished"
 
 _WRITTEN_SETTINGS: Final = ("public_url", "author_name", "mine", "mining_key", "witness_key", "witness_depth")
 
@@ -66,14 +74,22 @@ class SingleServer:
         document = draft.signed(self.admin)
         document.complete()
         layout = self.config.layout.create()
-        with ExitStack() as undo:
+        unfinished = layout.root / UNFINISHED_GENESIS
+        with ExitStack() as lock, ExitStack() as undo:
+            with suppress(OSError):  # some network file systems cannot lock a folder
+                lock.enter_context(acquire(layout.keys, FOLDER_FLAGS, wait=True))
+            _check_unused(layout)
+            _set_aside(layout)
+            write_document(unfinished, document, replace_existing=True)
+            undo.callback(unfinished.unlink)
             for name, key in ((ADMIN_KEY, self.admin), (PUBLISHER_KEY, self.publisher)):
                 undo.callback(Keystore(layout.keys).add(name, key, passphrase).path.unlink)
             settings = render_config(self.config, _WRITTEN_SETTINGS)
             write_file(layout.config_file, settings.encode(), replace=False)
             undo.callback(layout.config_file.unlink)
-            write_document(layout.genesis_file, document)
+            unfinished.rename(layout.genesis_file)
             undo.pop_all()
+        sync_folder(layout.root)
         return document
 
 
@@ -88,6 +104,42 @@ def _checked(setting: str, text: str, subject: str) -> str:
 def _check_unused(data_dir: DataDir) -> None:
     keystore = Keystore(data_dir.keys)
     keys = (keystore.path(name) for name in (ADMIN_KEY, PUBLISHER_KEY))
-    for path in (data_dir.genesis_file, *data_dir.store.glob("*.mdb"), data_dir.config_file, *keys):
+    for path in (data_dir.genesis_file, *data_dir.store.glob("*.mdb")):
         if os.path.lexists(path):
-            raise DataDirError(f"{path} already exists, and is never replaced; choose another --data-dir")
+            raise _taken(path, "run that network with `facechain node start`")
+    leftovers = _leftovers(data_dir)
+    for path in (data_dir.config_file, *keys):
+        if os.path.lexists(path) and path not in leftovers:
+            raise _taken(path, "move that file away if no network uses it")
+
+
+def _taken(path: Path, other_way: str) -> DataDirError:
+    return DataDirError(
+        f"{path} already exists, and is never replaced; choose another --data-dir, or {other_way}"
+    )
+
+
+def _leftovers(data_dir: DataDir) -> list[Path]:
+    """Return the keys and settings that an unfinished attempt has written, the latest first."""
+    if not (data_dir.root / UNFINISHED_GENESIS).exists():
+        return []
+    genesis, keystore = read_document(data_dir.root / UNFINISHED_GENESIS).genesis, Keystore(data_dir.keys)
+    named, found = {*genesis.administrators, *(grant.subject for grant in genesis.grants)}, []
+    for name in (PUBLISHER_KEY, ADMIN_KEY):
+        with suppress(KeystoreError):
+            if keystore.info(name).public in named:
+                found.append(keystore.path(name))
+    if keystore.path(PUBLISHER_KEY) in found and data_dir.config_file.exists():
+        return [data_dir.config_file, *found]
+    return found
+
+
+def _set_aside(data_dir: DataDir) -> None:
+    """Move the files of an unfinished attempt to `keys/unused-NETWORK/`. The user may have used or edited one since."""
+    if leftovers := _leftovers(data_dir):
+        network = read_document(data_dir.root / UNFINISHED_GENESIS).genesis.network_id
+        aside = data_dir.keys / f"unused-{network.hex()[:16]}"
+        make_folders(aside, mode=PRIVATE_MODE)
+        for path in leftovers:
+            shutil.move(path, aside / path.name)
+            sync_files([aside / path.name, path])

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from ...media.files.atomic_write import Durability, write_file
+from ...media.files.synced import make_folders
 from .backup_marker import BackupState, read_marker
 from .lmdb_file_check import DATA_NAME
 
@@ -25,5 +26,5 @@ def mark_if_lost(store: Path, *, has_run_before: bool) -> None:
     data, backup = store / DATA_NAME, read_marker(store)
     is_lost = has_run_before and not (data.exists() and data.stat().st_size)
     if is_lost or (backup is not None and backup.state is BackupState.COMPLETE):
-        store.mkdir(mode=0o700, exist_ok=True)
+        make_folders(store, mode=0o700)
         mark_behind(store)

@@ -7,6 +7,8 @@ The memory map grows as needed. An open store must not be used across a fork.
 
 from __future__ import annotations
 
+import errno
+import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -15,6 +17,9 @@ from typing import Final, TypeVar
 
 import lmdb
 
+from ...media.files.atomic_write import staged
+from ...media.files.synced import make_folders
+from ...media.system.new_file_owner import expect_new_files
 from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock
@@ -48,6 +53,7 @@ NEW_FORMAT: Final = 0
 _PAGE_BYTES: Final = 64 << 10
 """The size of LMDB's memory map is rounded up to a multiple of this, the largest page size on any platform."""
 _SCHEMA_BYTES: Final = 4
+_NEW_ENVIRONMENT: Final = partial(lmdb.Environment, lib_version=NEW_FORMAT)
 
 
 class LmdbStore(Store):
@@ -74,7 +80,7 @@ class LmdbStore(Store):
         Raises StoreLocked, StoreCorrupt, StoreSchema (a newer schema), StoreFull or StoreError.
         """
         try:
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_folders(folder, mode=0o700)
         except OSError as error:
             raise StoreError(f"cannot create the folder {folder}: {error.strerror}") from error
         with ExitStack() as undo:
@@ -175,10 +181,24 @@ class LmdbStore(Store):
             self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
 
 
+def _create_file(folder: Path) -> None:
+    """Create the data file atomically. LMDB syncs neither its name nor its first pages, without which it is unreadable."""
+    try:
+        with staged(folder / DATA_NAME) as new:
+            expect_new_files(new.parent, DATA_NAME, "lock.mdb")
+            _NEW_ENVIRONMENT(str(new.parent), map_size=OPEN_ROOM_BYTES, mode=0o600).close()
+    except OSError as error:
+        kind = StoreFull if error.errno in {errno.ENOSPC, errno.EDQUOT} else StoreError
+        raise kind(f"cannot create the store in {folder}: {error.strerror}") from error
+
+
 def _environment(folder: Path, map_bytes: int) -> lmdb.Environment:
     data = folder / DATA_NAME
     stored_bytes = data.stat().st_size if data.exists() else 0
-    environment = lmdb.Environment if stored_bytes else partial(lmdb.Environment, lib_version=NEW_FORMAT)
+    environment = lmdb.Environment if stored_bytes else _NEW_ENVIRONMENT
+    if not os.path.lexists(data):
+        _create_file(folder)
+    expect_new_files(folder, DATA_NAME, "lock.mdb")
     return environment(
         str(folder),
         map_size=_round_up(max(map_bytes, stored_bytes + OPEN_ROOM_BYTES)),

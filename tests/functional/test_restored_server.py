@@ -20,7 +20,6 @@ from facechain.node.client.submitting.statement_signing import Author
 from facechain.node.client.witnessing.vote_file import VoteFile
 from facechain.node.client.witnessing.witness import Witness
 from facechain.node.keys.keystore import Keystore
-from facechain.node.maintenance.backups import non_store_files
 from facechain.node.mining import catch_up
 from facechain.node.mining.recent_peers import RecentPeers
 from facechain.node.settings.data_dir import DataDir
@@ -91,7 +90,6 @@ class Lab:
 @pytest.fixture(autouse=True)
 def _in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from ....media.dataset.chain_labels import ChainLabels
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
@@ -20,6 +20,8 @@ from ..base.node_requests import NodeRefused, NotANode
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import RegisteredBatch
     from ..base.low_level_client import NodeApi
+
+_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to submit the batch again"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +47,7 @@ async def gather_labels(client: NodeApi | None, batch: RegisteredBatch, folder: 
             data = recorded.original(await client.batch_labels(batch.parts[0].id))
         except (NotFoundError, RefusedError, NotANode) as error:
             is_gone = isinstance(error, NodeRefused) and error.code in {"erased", "withdrawn"}
-            remark = error.message if is_gone else "fetch again from the author's node, with --api"
+            remark = error.message if is_gone else _ASK_AUTHOR
             return AuthorsLabels(warning=f"this node lacks the published labels ({remark})")
         if data is None:
             return AuthorsLabels(is_forged=True)

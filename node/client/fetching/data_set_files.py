@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 from typing import Final
@@ -14,9 +16,10 @@ from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, is_produ
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import read_text
 from ....media.errors import FileRejected
-from ....media.files.atomic_write import write_file
+from ....media.files.atomic_write import sync_folder, write_file
 from ....media.files.file_names import is_litter
-from ....media.files.temporary import is_temporary
+from ....media.files.synced import make_folders
+from ....media.files.temporary import is_temporary, temporary_folder
 from ..base.errors import RefusedError
 
 _VARYING: Final = re.compile(
@@ -46,7 +49,10 @@ def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
 
 def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     """Prepare a new or empty folder, or one into which this batch was fetched before. Refuse any other."""
-    folder.mkdir(parents=True, exist_ok=True)
+    if not os.path.lexists(folder):
+        with suppress(OSError):  # another fetch may have been faster, and any other error recurs below
+            _create_folder(folder, registration)
+    make_folders(folder)
     in_the_way = (
         path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
     )
@@ -58,7 +64,17 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
         )
     if not is_earlier:
         write_registration(folder, registration)
-    (folder / IMAGES).mkdir(exist_ok=True)
+    make_folders(folder / IMAGES)
+
+
+def _create_folder(folder: Path, registration: FolderRegistration) -> None:
+    """Create a folder together with its registration. Without that, the next run would choose another name."""
+    make_folders(folder.parent)
+    with temporary_folder(folder.parent) as scratch:
+        (scratch / folder.name).mkdir()
+        write_registration(scratch / folder.name, registration)
+        (scratch / folder.name).rename(folder)
+    sync_folder(folder.parent)
 
 
 def save_texts(folder: Path, texts: FetchedTexts) -> list[str]:

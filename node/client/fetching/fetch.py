@@ -232,6 +232,7 @@ async def _fill(
                 await in_thread(files.remove, gone[stem])
         saved = await _save_proof(folder, batch, client)
         obstacles = await gather_images(client, wanted, files)
+        await in_thread(files.sync)
         rows = await in_thread(lambda: list(read_metadata(folder)))
         texts = await in_thread(
             lambda: fetched_texts(saved, files.saved, link, published=authors.labels, earlier_rows=rows)

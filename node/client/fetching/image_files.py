@@ -1,7 +1,7 @@
 """Fills the `images/` of a fetched folder, and lets in only files that match their records.
 
 The files are the only state of a fetch. Each is written atomically and checked again by the next run, so a stop at
-any moment loses nothing.
+any moment loses nothing. They are synced as a group, before the table lists them.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from ....media.dataset.fetched_texts import image_file_name
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.bounded_read import read_file
+from ....media.files.synced import sync_files
 from ....media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from ....media.pixels.frames import is_large
 from ....media.pixels.pixel_hashing import (
@@ -118,11 +119,16 @@ class ImageFiles:
     def remove(self, image: BatchMember) -> None:
         """Delete the image's file of an earlier run. A file with other pixels is the user's, and stays."""
         for name in self.earlier[image.stem]:
-            if self._match_file(image, name) is None:
+            is_empty = not read_file(f"{self._folder}/{name}", MAX_FILE_BYTES).strip(b"\0")
+            if not is_empty and self._match_file(image, name) is None:
                 self.spared.append(name)
             else:
                 (self._folder / name).unlink(missing_ok=True)
                 self.deleted.append(name)
+
+    def sync(self) -> None:
+        """Sync the images and the deletions. Kept files count too, because a stopped run has not synced them."""
+        sync_files(f"{self._folder}/{name}" for name in (*self.saved.values(), *self.deleted))
 
     def _match_file(self, image: BatchMember, name: str) -> Match | None:
         data = read_file(f"{self._folder}/{name}", MAX_FILE_BYTES)

@@ -14,8 +14,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import write_file
+from ....media.files.atomic_write import sync_folder, write_file
 from ....media.files.image_finder import join_names
+from ....media.files.synced import make_folders
 from ....media.files.temporary import is_temporary
 from ...index.chain_index import TIP_KEY
 from ...settings.data_dir import PRIVATE_MODE, DataDir
@@ -69,11 +70,13 @@ class Backup:
     """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
     warnings: tuple[str, ...] = ()
     """Sentences about what was damaged, or could not be checked."""
+    restored_earlier: tuple[str, ...] = ()
+    """Names of the files and folders that an interrupted restore to a new server may have copied already."""
 
     @property
     def has_old_votes(self) -> bool:
         """Whether a restore brought votes or keys into a data directory that had no newer record of votes."""
-        restored = {item.name for item in self.files if item.files}
+        restored = {item.name for item in self.files if item.files}.union(self.restored_earlier)
         return "votes" in restored or ("keys" in restored and "votes" not in self.left_out)
 
 
@@ -96,8 +99,8 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
     with access_to(out)():
         copy = DataDir(root=out)
         _check_target(copy)
-        out.mkdir(mode=0o700, parents=True, exist_ok=True)
-        copy.store.mkdir(mode=0o700, exist_ok=True)
+        make_folders(out, mode=0o700)
+        make_folders(copy.store, mode=0o700)
         with InstanceLock.acquire(copy.store):
             _check_target(copy)  # another backup may have finished there meanwhile
             try:
@@ -133,6 +136,10 @@ def _check_target(copy: DataDir) -> None:
     found = {path.name for path in copy.root.glob("*") if not is_temporary(path.name)} - OF_THE_VOLUME
     if copy.store.is_dir() and not copy.store.is_symlink():
         marker = read_marker(copy.store)
+        if marker is not None and marker.state is BackupState.COMPLETE:
+            raise MaintenanceRefused(
+                f"{copy.root} is not empty: it has a finished backup; choose a new or empty folder"
+            )
         if marker is not None and marker.state is BackupState.UNFINISHED:
             found -= {copy.store.name, *_other_names(copy)}
         elif all(path.name == LOCK_NAME or is_temporary(path.name) for path in copy.store.iterdir()):
@@ -161,6 +168,7 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
     if genesis is not None:
         write_file(copy.genesis_file, genesis, mode=PRIVATE_FILE_MODE if with_keys else 0o644)
     sync_file(copy.store / DATA_NAME)
+    sync_folder(copy.store)
     # After the store, so that its batches find their images.
     files = save_files(layout.root, copy.root, reading=reading, with_keys=with_keys)
     done = replace(

@@ -21,7 +21,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import staged, sync_folder
+from ....media.files.atomic_write import staged
 from ....media.files.image_finder import join_names
 from ...settings.data_dir import DataDir
 from ...store.backup_marker import FORMAT, MARKER_NAME, BackupMarker, BackupState, read_marker, write_marker
@@ -120,7 +120,6 @@ def finish_backup(
                 print(json.dumps(entry), file=lines)
                 if (image := _IMAGE.fullmatch(name)) and image[1] != digest:
                     damaged.append(name)
-    sync_folder(root)
     marker = BackupMarker(
         state=BackupState.COMPLETE, contents_sha256=_sha256(root / CONTENTS_NAME), with_keys=with_keys
     )

@@ -32,13 +32,17 @@ def files_named_elsewhere(layout: DataDir) -> list[str]:
     return warnings
 
 
-def move_settings(layout: DataDir, origin: str) -> None:
-    """Make the paths in config.toml that lead into `origin`, the former data directory, lead into this one."""
-    if not layout.config_file.exists():
+def move_settings(layout: DataDir, origin: str, file: Path | None = None) -> None:
+    """Make the paths in config.toml that lead into `origin`, the former data directory, lead into this one.
+
+    `file` is a copy of the settings that is about to become config.toml.
+    """
+    file = file or layout.config_file
+    if not file.exists():
         return
     old, new = (json.dumps(path, ensure_ascii=False)[1:-1] for path in (origin, str(layout.root.resolve())))
-    text = layout.config_file.read_bytes()
+    text = file.read_bytes()
     start = rb"""(=\s*["'])%s(?=["'/])""" % re.escape(old.encode(errors="surrogateescape"))
     moved = re.sub(start, lambda found: found[1] + new.encode(errors="surrogateescape"), text)
     if moved != text:
-        write_file(layout.config_file, moved, mode=layout.config_file.stat().st_mode & 0o777)
+        write_file(file, moved, mode=file.stat().st_mode & 0o777)

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from ....consensus.base.hashing import sha256
-from ....media.files.atomic_write import Durability, write_file
+from ....media.files.atomic_write import Durability, sync_folder, write_file
+from ....media.files.cut_short import is_cut_short
+from ....media.files.synced import sync_files, sync_tree
 from ....media.files.temporary import is_temporary, temporary_folder
-from ....media.system.file_access import sync_everything
 from ...keys.node_key import NODE_KEY_FILE
 from ...mining import recent_peers
 from ...settings.data_dir import PRIVATE_MODE, DataDir
@@ -158,7 +159,6 @@ def save_files(
             if not item.is_optional:
                 raise
             target.unlink(missing_ok=True)
-    sync_everything()  # one call for what may be a million files
     return tuple(copied)
 
 
@@ -201,11 +201,13 @@ def restore_files(
     reading: Access = nullcontext,
     skip: Container[Path] = (),
     with_keys: bool = False,
+    adapt: Callable[[Path], object] = lambda _: None,
 ) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Copy a backup's files into the data directory `root`. Only damaged images and older votes are overwritten.
+    """Copy a backup's files into the data directory `root`. Only damaged files and older votes are overwritten.
 
     Return what was copied, and the names of the files and folders that were skipped because they exist.
     `reading` gives the rights with which the backup is read. The backup's files in `skip` are not copied.
+    `adapt` may change the copy of an item that is not merged, before that is moved into `root`.
     """
     copied, kept = [], []
     for item in items_of(with_keys=with_keys):
@@ -225,8 +227,9 @@ def restore_files(
         else:  # restore atomically, or a second attempt would keep a partial copy
             with temporary_folder(root) as scratch:
                 copied.append(_copy(item, source, scratch / item.name, reading, skip=skip))
+                adapt(scratch / item.name)
                 (scratch / item.name).rename(target)
-    sync_everything()
+    sync_folder(root)
     return tuple(copied), tuple(kept)
 
 
@@ -278,7 +281,8 @@ def _copy(
 ) -> Copied:
     """Copy the files in `source` that `target` lacks or has damaged, with their permissions and modification times.
 
-    `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.
+    All of `target` is then synced. `in_use` means that a node may be writing to the files, so SQLite databases are
+    copied with the backup API.
     """
     files = size_bytes = 0
     with reading():
@@ -289,7 +293,7 @@ def _copy(
         copy = target / file.relative_to(source)
         if file in skip or is_temporary(str(file.relative_to(source))):
             continue
-        if copy.exists() and not (_extends if item.is_appended else _repairs)(file, copy, reading):
+        if copy.exists() and not _repairs(file, copy, reading):
             continue
         if in_use and file.suffix in _DATABASE_PARTS:
             continue
@@ -304,26 +308,34 @@ def _copy(
             continue
         copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         mode = PRIVATE_FILE_MODE if item.is_private else state.st_mode & 0o777
-        write_file(copy, content, mode=mode, durability=Durability.NONE, modified_s=int(state.st_mtime))
+        # Longer votes replace shorter ones, which a power cut must not take along.
+        durability = Durability.CONTENT if item.is_appended else Durability.NONE
+        write_file(copy, content, mode=mode, durability=durability, modified_s=int(state.st_mtime))
         size_bytes += len(content)
         files += 1
+    _sync(target, [target / Path(folder).relative_to(source) for folder in folders])
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
 
 
+def _sync(target: Path, folders: list[Path]) -> None:
+    """Sync a copied file, or a copied folder with those of its `folders` that are links to other disks."""
+    if not folders:
+        sync_files([target])
+    for folder in folders:
+        if folder == target or folder.is_symlink():
+            sync_tree(folder)
+
+
 def _repairs(file: Path, copy: Path, reading: Access) -> bool:
-    """Return whether `file` is named by the hash of its content, which the existing `copy` no longer has."""
-    if not copy.is_file() or sha256(copy.read_bytes()).hex() == copy.name:
+    """Return whether the existing `copy` is only the start of `file`, or lacks the hash by which both are named."""
+    if not copy.is_file():
+        return False
+    found = copy.read_bytes()
+    if sha256(found).hex() == copy.name:
         return False
     with reading():
-        return sha256(file.read_bytes()).hex() == file.name
-
-
-def _extends(file: Path, copy: Path, reading: Access) -> bool:
-    """Return whether `file` is the existing `copy` with more at its end."""
-    start = copy.read_bytes()
-    with reading():
         content = file.read_bytes()
-    return len(content) > len(start) and content.startswith(start)
+    return is_cut_short(found, content) or sha256(content).hex() == file.name
 
 
 def _copy_database(file: Path, copy: Path, reading: Access) -> int:

@@ -1,31 +1,36 @@
 """Implements `db restore`, which replaces a data directory's store with a backup and restores its other files.
 
-The backup is checked first, and the old store is untouched until the new file is complete and on disk.
+The backup is checked first, and the old store is untouched until the new file is complete and on disk. A new
+server gets its genesis last, so that no node starts there with the keys but without the chain. After a power cut at any
+moment, the same command finishes the restore.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import filecmp
 import shutil
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
-from ....media.files.atomic_write import write_file
+from ....media.files.atomic_write import sync_folder, write_file
 from ...index.block_index import delete_index
 from ...mining.catch_up import OVERRIDE
 from ...mining.recent_peers import RecentPeers
 from ...settings.data_dir import DataDir
 from ...settings.genesis_file import read_genesis
 from ...settings.run_as_data_dir_owner import Access, access_to
-from ...store.catch_up_marker import mark_behind
+from ...store.catch_up_marker import CATCH_UP_NAME, mark_behind
 from ...store.instance_lock import InstanceLock
 from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
 from ..open_store import require_store
 from ..progress import Progress, silent
-from ..replace_data_file import new_file
+from ..replace_data_file import WORK_NAME, new_file
 from ..stored_chain import stored_chain
 from .backup import Backup, check_copy
-from .contents import BackupDamage, has_keys, inspect_backup
+from .contents import BackupDamage, Inspection, has_keys, inspect_backup
 from .named_files import move_settings
 from .non_store_files import restore_files
 
@@ -66,36 +71,76 @@ def restore(
     _check_network(source, layout, genesis, reading)
     with reading():
         saved, with_keys = check_copy(source), has_keys(source)
+    is_new_server = genesis is not None and not layout.genesis_file.exists()
+    has_this_store = _has_store_of(source, layout, reading)
+    was_interrupted = is_new_server and (has_this_store or (layout.store / WORK_NAME).exists())
     if (layout.store / DATA_NAME).exists() and not replace:
-        if abandons and _continues(layout, saved):
-            RecentPeers(layout.root).forget()
+        if abandons and not was_interrupted and _continues(layout, saved):
+            _forget_peers(layout)
             return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
-        raise MaintenanceRefused(f"{layout.store} already contains a store; add --replace to overwrite it")
+        if not has_this_store:
+            raise MaintenanceRefused(
+                f"{layout.store} already contains a store; add --replace to overwrite it"
+            )
+    done = _put_back(found, layout, reading, genesis if is_new_server else None, with_keys=with_keys)
+    if was_interrupted:
+        done = dataclasses.replace(
+            done, restored_earlier=(*done.left_out, *(item.name for item in done.files))
+        )
+    if abandons:
+        _forget_peers(layout)
+    if not RecentPeers(layout.root).keys:
+        return done
+    warning = f"this node had peers, so it mines only once they have connected again; {OVERRIDE}"
+    return dataclasses.replace(done, warnings=(*done.warnings, warning))
+
+
+def _put_back(
+    found: Inspection, layout: DataDir, reading: Access, genesis: bytes | None, *, with_keys: bool
+) -> Backup:
+    """Copy the intact files of an inspected backup, then its store, and then `genesis` if that is given."""
+    source, skip = DataDir(root=found.root), {found.root / name for name in found.faults}
     own_keys = {path.name for path in layout.keys.glob("*.pem")}
+    adapt = partial(_adapt_settings, layout, found.origins)
     with reading():
         data = (source.store / DATA_NAME).open("rb")
-    with data, InstanceLock.acquire(layout.store), new_file(layout.store) as work:
-        # First, so that no node starts on the store without its list of hidden images.
-        files, kept = restore_files(backup, layout.root, reading=reading, skip=skip, with_keys=with_keys)
-        if layout.config_file.name not in kept:
-            for origin in found.origins:
-                move_settings(layout, origin)
-        if genesis is not None and not layout.genesis_file.exists():
+    with data, InstanceLock.acquire(layout.store):
+        with new_file(layout.store) as work:
+            # First, so that no node starts on the store without its list of hidden images.
+            files, kept = restore_files(
+                source.root, layout.root, reading=reading, skip=skip, with_keys=with_keys, adapt=adapt
+            )
+            with (work / DATA_NAME).open("wb") as copy:
+                shutil.copyfileobj(data, copy)
+            delete_index(layout.catalogue)
+            mark_behind(layout.store)  # this also syncs that deletion
+        if genesis is not None:
             write_file(layout.genesis_file, genesis)
-        with (work / DATA_NAME).open("wb") as copy:
-            shutil.copyfileobj(data, copy)
-        mark_behind(layout.store)
-        delete_index(layout.catalogue)
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")
     if with_keys:
         warnings += _other_keys(source, layout, reading) + _added_keys(layout, own_keys)
-    if abandons:
-        RecentPeers(layout.root).forget()
-    if RecentPeers(layout.root).keys:
-        warnings.append(f"this node had peers, so it mines only once they have connected again; {OVERRIDE}")
     return dataclasses.replace(check_copy(layout), files=files, left_out=kept, warnings=tuple(warnings))
+
+
+def _adapt_settings(layout: DataDir, origins: Sequence[str], copy: Path) -> None:
+    if copy.name == layout.config_file.name:
+        for origin in origins:
+            move_settings(layout, origin, copy)
+
+
+def _has_store_of(source: DataDir, layout: DataDir, reading: Access) -> bool:
+    """Return whether an earlier restore has put this backup's store into the data directory, and it is unchanged."""
+    if not (layout.store / CATCH_UP_NAME).exists() or not (layout.store / DATA_NAME).exists():
+        return False
+    with reading():
+        return filecmp.cmp(source.store / DATA_NAME, layout.store / DATA_NAME, shallow=False)
+
+
+def _forget_peers(layout: DataDir) -> None:
+    RecentPeers(layout.root).forget()
+    sync_folder(layout.root)
 
 
 def _check_network(source: DataDir, layout: DataDir, genesis: bytes | None, reading: Access) -> None:

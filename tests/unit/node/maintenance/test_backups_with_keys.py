@@ -2,7 +2,6 @@
 
 import pytest
 
-from facechain.node.maintenance.backups import non_store_files
 from facechain.node.maintenance.backups.backup import back_up
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.settings.config import load_config
@@ -29,11 +28,6 @@ def data(tmp_path_factory):
         f'c2pa_trust = "{layout.root}-trust.pem"\n'
     )
     return layout
-
-
-@pytest.fixture(autouse=True)
-def _without_syncing_the_machine(monkeypatch):
-    monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
 
 
 @pytest.fixture

@@ -55,11 +55,6 @@ def original(tmp_path_factory):
     return layout.root
 
 
-@pytest.fixture(autouse=True)
-def _without_syncing_the_machine(monkeypatch):
-    monkeypatch.setattr(non_store_files, "sync_everything", lambda: None)
-
-
 @pytest.fixture
 def data(original, tmp_path):
     return DataDir(root=shutil.copytree(original, tmp_path / "data"))
