@@ -9,6 +9,7 @@
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
 #   KILLS=…      how often make check-store, check-service and check-producer kill; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
+#   CUTS=…       power cuts of make check-power
 #   BENCH=…      the script of tests/bench that make bench runs, such as sync or mark; ARGS=… are its arguments
 #   IMAGES=…     faces of make check-marks
 #   NODES=…      nodes of make check-net; PERTURBATIONS=… what is done to them
@@ -21,7 +22,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs reference images test test-fast test-lowest simulate lint lint-systems constraints bench check-store check-service check-producer check-power check-ray check-io check-net check-containers check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -77,6 +78,10 @@ test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
 	if ! unshare --net --mount sh -c 'ip link add fc-a type veth peer name fc-b && iptables -n -L' >/dev/null 2>&1; then \
 	  echo 'make test: no right to make network namespaces, or no iproute2 or iptables, so the tests on hosts of their own are left out (as root: apt-get install iproute2 iptables)' >&2; \
 	  marks="$$marks and not netns"; \
+	fi; \
+	if ! unshare --net --mount --pid --fork --mount-proc sh -c 'ip link set lo up && mount -t tmpfs probe /tmp && mke2fs -q -t ext4 /tmp/disk 8M && mkdir /tmp/top && mount -o loop /tmp/disk /tmp/top' >/dev/null 2>&1; then \
+	  echo 'make test: no right to mount a loop device, or no e2fsprogs or iproute2, so the power cuts are left out (as root: apt-get install e2fsprogs iproute2)' >&2; \
+	  marks="$$marks and not power"; \
 	fi; \
 	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
@@ -141,6 +146,9 @@ check-service: $(VENV)/.dev ## kill the workers of a generator service and their
 
 check-producer: $(VENV)/.dev ## kill a producer that keeps running, and its node, KILLS times: each batch is whole and registered once
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_producer.py --kills $(KILLS) --seed $(SEED)
+
+check-power: $(VENV)/.dev ## CUTS=100 power cuts on ext4 lose nothing that was acknowledged (needs root); ONLY=… scenarios; WITHOUT_SYNC=FILE must fail
+	@PYTHONPATH=$(CURDIR)/tests $(BIN)/python tests/fault/check_power.py --cuts $(or $(CUTS),100) --seed $(SEED) $(addprefix --only ,$(ONLY)) $(addprefix --without-sync ,$(WITHOUT_SYNC))
 
 check-ray: $(VENV)/.dev ## stop and continue a producer on two real Ray nodes (needs root)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_ray.py
