@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from ...media.files.image_finder import LeftOut
 
 _GAP: Final = "  "
+_PRIORITIES: Final = {"error": Priority.ERROR, "warning": Priority.WARNING}
 
 
 def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
@@ -46,9 +47,9 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
 def say(line: str, *, is_warning: bool = False) -> None:
     """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts.
 
-    systemd's journal takes it as a warning if it `is_warning`, or begins with that word.
+    systemd's journal takes it as an error or a warning if it begins with that word, or if it `is_warning`.
     """
-    priority = Priority.WARNING if is_warning or line.startswith("warning: ") else Priority.INFO
+    priority = _PRIORITIES.get("warning" if is_warning else line.partition(":")[0], Priority.INFO)
     # A progress bar replaces sys.stderr to keep messages above it. Without `file`, click would bypass that.
     click.echo(with_priority(for_stderr(line), priority), file=sys.stderr, err=True)
 

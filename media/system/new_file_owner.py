@@ -5,8 +5,8 @@ command run as that user: it reads root's files, and what it writes elsewhere mu
 
 Linux gives a new file to the *file system user* of the thread that creates it (see setfsuid(2)). Python announces
 each new file and folder with an audit event just before the system call, also for other packages. A hook sets the
-file system user at such an event, and sets it back at the thread's next event. In between, the thread can read
-what root can, but write only where the user can, so a link that the user swaps in gains nothing.
+file system user at such an event, and sets it back at the thread's next event. This decides only who owns
+a file. It does not protect root from links that the user makes while the command runs.
 
 Other processes are not covered. Nor are C libraries other than SQLite, whose callers use `expect_new_files`.
 On other systems than Linux, this module has no effect.

@@ -3,8 +3,10 @@
 import os
 import shutil
 import sqlite3
+import subprocess
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -12,9 +14,11 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.system.new_file_owner import expect_new_files
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.keys.keystore import KeyRefused, Keystore
-from facechain.node.maintenance.doctor_checks import examine_files
+from facechain.node.maintenance.doctor_checks import examine_files, examine_owner
 from facechain.node.settings import run_as_data_dir_owner
 from facechain.node.settings.config import NodeConfig, load_config
 from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
@@ -144,7 +148,7 @@ def test_only_what_root_made_meanwhile_is_handed_over(tmp_path: Path) -> None:
         (data / "passphrase").rename(data / "moved")
         (data / "hard").hardlink_to(tmp_path / "outside")
         (data / "soft").symlink_to(tmp_path / "outside")
-        (data / "new").touch()
+        subprocess.run(["touch", data / "new"], check=True)
     assert of_root(data) == ["hard", "moved", "soft"]
     assert (tmp_path / "outside").stat().st_uid == 0
 
@@ -158,3 +162,86 @@ def test_doctor_names_the_files_that_the_owner_cannot_use(tmp_path: Path) -> Non
     (finding,) = (item for item in examine_files(config) if item.name == "owner")
     assert (finding.state, finding.found.endswith("store/data.mdb")) == ("problem", True)
     assert finding.cure == f"run as root: chown -R {SERVICE}:{SERVICE} {config.data_dir}"
+
+
+@pytest.fixture
+def linked(tmp_path: Path) -> Path:
+    """Root's link to a data directory, in a folder that the owner cannot enter."""
+    (tmp_path / "link").symlink_to(give(fill(tmp_path / "state")))
+    return tmp_path / "link"
+
+
+def create_in(folder: Path) -> None:
+    (folder / "a/b").mkdir(parents=True)
+    (folder / "a/b/text").write_text("")
+    for durability in Durability:
+        write_file(folder / durability.name, b"", durability=durability)
+    with closing(sqlite3.connect(folder / "list.sqlite")) as database:
+        database.execute("CREATE TABLE rows (name)")
+    fill_store(folder / "store")
+
+
+def test_new_files_have_their_owner_before_the_command_ends(linked: Path, tmp_path: Path) -> None:
+    for name in ("disk", "elsewhere"):
+        (tmp_path / name).mkdir()
+        give(tmp_path / name)
+    (linked / "objects").symlink_to(tmp_path / "disk")
+    with ThreadPoolExecutor(1) as thread, acting_for_owner(linked):
+        for folder in (linked / "new", tmp_path / "elsewhere", linked / "objects"):
+            create_in(folder)
+            thread.submit(create_in, folder / "thread").result()
+        assert (of_root(linked), of_root(tmp_path / "disk")) == (["objects"], [])
+        assert {path.stat().st_gid for path in (linked / "new").rglob("*")} == {SERVICE}
+        assert {path.stat().st_uid for path in (tmp_path / "elsewhere").rglob("*")} == {0}
+
+
+def test_maintenance_through_the_link_leaves_nothing_to_hand_over(linked, tmp_path, capsys, monkeypatch):
+    left = []
+    monkeypatch.setattr(run_as_data_dir_owner, "_hand_over", lambda *_: left.extend(of_root(linked)))
+    (linked / "store/lock.mdb").unlink()
+    maintain(capsys, linked, tmp_path)
+    output(capsys, "db", "prune", "--keep", "2000", "--compact", "--data-dir", str(linked))
+    assert left == []
+
+
+def test_root_keeps_its_rights_over_its_own_files(linked: Path, tmp_path: Path) -> None:
+    (linked / "old").mkdir(mode=0o700)
+    (linked / "node.log").touch(mode=0o600)
+    with acting_for_owner(linked):
+        (linked / "node.log").write_text("more")
+        (linked / "old/new").touch()
+        expect_new_files(linked)
+        (linked / "old").rename(tmp_path / "moved")
+        expect_new_files(linked)
+    os.mkfifo(tmp_path / "moved/pipe")  # raises no audit event
+    assert of_root(tmp_path / "moved") == ["new", "pipe"]
+
+
+def test_root_removes_the_temporary_file_of_its_killed_command(linked: Path) -> None:
+    abandoned = linked / ".facechain-0123456789abcdef.tmp"
+    with acting_for_owner(linked):
+        abandoned.touch()
+        write_file(linked / "next", b"")
+    assert not abandoned.exists()
+
+
+@pytest.mark.parametrize("has_second_disk", [False, True])
+def test_doctors_advice_repairs_through_links(linked: Path, tmp_path: Path, has_second_disk) -> None:
+    (linked / "objects/13").mkdir(parents=True)
+    give(linked / "objects")
+    if has_second_disk:
+        (linked / "objects").symlink_to((linked / "objects").rename(tmp_path / "second disk"))
+    (linked / "objects/13/upload").touch(mode=0o600)
+    (linked / "images/0e").mkdir(parents=True)
+    (finding,) = examine_owner(NodeConfig(data_dir=linked))
+    assert (finding.state, "objects/13/upload" in finding.found) == ("problem", True)
+    subprocess.run(["sh", "-c", finding.cure.removeprefix("run as root: ")], check=True)
+    assert list(examine_owner(NodeConfig(data_dir=linked))) == []
+    assert run(["db", "backup", "--out", str(tmp_path / "copy"), "--data-dir", str(linked)]) == 0
+
+
+@pytest.mark.parametrize("folder_mode, code", [(0o700, 0), (0o770, 5)])
+def test_a_link_that_only_root_can_have_made_is_followed_after_chown(linked: Path, folder_mode, code) -> None:
+    linked.parent.chmod(folder_mode)
+    os.lchown(linked, SERVICE, SERVICE)
+    assert run(["key", "list", "--data-dir", str(linked)]) == code
