@@ -139,7 +139,10 @@ async def check_quorum(
             administrators.add(key)
         elif action == RoleAction.REVOKE.label:
             administrators.discard(key)
-        quorum = new_quorum or quorum
+        elif new_quorum is not None:
+            if 2 * new_quorum <= len(administrators):  # the chain refuses this change
+                return []
+            quorum = new_quorum
     found = minority_warning(quorum, len(administrators), (await client.upgrades()).block_version)
     return [] if found is None else [f"a quorum of {found[0]}. Once this change is in force, {found[1]}"]
 
