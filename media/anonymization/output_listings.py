@@ -135,8 +135,10 @@ class RecordedFolder(ResultFolder):
             return
         try:
             next(read_frames(self._read(name)))
-        except ImageRejected:
-            path.unlink()
+        except ImageRejected as error:
+            if error.code == "image-damaged" or not path.stat().st_size:
+                path.unlink()
+                self.warnings.append(f"{path} was cut short, and is made again if its photograph is given")
 
     def update(self, image: FoundImage, data: bytes | None, entry: ResultEntry) -> None:
         """Overwrite an anonymised image's file with `data` (unless None), and replace its entry in memory.

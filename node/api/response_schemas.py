@@ -215,9 +215,9 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             checkpoint=maybe(_BLOCK_NAME),
             missing_files=maybe(
                 record(
-                    "lost", "lost_labels", "lost_label_batches", "lost_label_files", "labels_elsewhere",
+                    "lost", "lost_labels", "lost_label_batches", "labels_elsewhere_batches", "labels_elsewhere",
                     count=NUMBER, unavailable=NUMBER, examples=some(HEX), damaged=NUMBER, cache=TEXT, lost=NUMBER,
-                    lost_labels=NUMBER, lost_label_batches=some(HEX), lost_label_files=some(HEX),
+                    lost_labels=NUMBER, lost_label_batches=some(HEX), labels_elsewhere_batches=some(HEX),
                     labels_elsewhere=NUMBER,
                 )
             ),

@@ -23,6 +23,7 @@ from ..keys.keystore import Keystore, KeystoreError
 from ..proofs.file_serving_status import FileStates
 from .combined_store import ImageFolders
 from .label_status import parts_of, why_not_kept
+from .operator_hidden import given_up_marker
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,8 +44,8 @@ class MissingLabels:
         self._states, self._groups = FileStates(), GroupIndex()
         self._by_block: dict[bytes, tuple[LabelledBatch, ...]] = {}
         """The result for each block with batches, so that none is decoded twice."""
-        self.elsewhere = 0
-        """How many other authors' files the last search did not find."""
+        self.elsewhere: list[bytes] = []
+        """The ids of other authors' batches whose labels the last search did not find, newest first."""
 
     def lost(self) -> Iterator[list[LabelledBatch]]:
         """Yield the batches whose lost or damaged labels this node would serve, one or none in each step."""
@@ -57,14 +58,14 @@ class MissingLabels:
         uploaded = self._folders.uploaded
         listed, noted_lost = set(uploaded.listed.labelled_batches()), set(uploaded.labels.lost())
         authors = _public_keys(self._folders.keys) | {item.author for item in batches if item.id in listed}
-        elsewhere = 0
+        elsewhere = []
         for item in batches:
             if item.id not in noted_lost and uploaded.labels.has(item.id, item.file_hash):
                 continue
-            if item.author in authors:
-                yield [item] if self._would_serve(item) else []
-            else:
-                elsewhere += 1
+            is_missed = self._would_serve(item)
+            if is_missed and item.author not in authors:
+                elsewhere.append(item.id)
+            yield [item] if is_missed and item.author in authors else []
         self.elsewhere = elsewhere
 
     def _take_labelled(self, heights: list[int]) -> list[LabelledBatch]:
@@ -92,7 +93,7 @@ class MissingLabels:
 
     def _would_serve(self, batch: LabelledBatch) -> bool:
         hidden = self._folders.hidden
-        if batch.id in hidden.statements.ids() or hidden.is_hidden_by_operator(batch.file_hash):
+        if batch.id in hidden.statements.ids() or hidden.is_hidden_by_operator(given_up_marker(batch.id)):
             return False
         with self._chain.snapshot() as chain:
             parts = parts_of(chain, self._groups, batch.id)

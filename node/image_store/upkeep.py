@@ -66,10 +66,10 @@ class MissingFiles:
     """How many of those are missing or damaged files of published labels, which no peer has."""
     lost_label_batches: tuple[str, ...] = ()
     """The ids of a few of their batches."""
-    lost_label_files: tuple[str, ...] = ()
-    """The hashes of those batches' files of labels."""
     labels_elsewhere: int = 0
     """Number of other authors' batches whose published labels this node lacks, and is not known to have had."""
+    labels_elsewhere_batches: tuple[str, ...] = ()
+    """The ids of the newest of those batches."""
 
 
 class ImageUpkeep:
@@ -155,8 +155,8 @@ class ImageUpkeep:
             lost=lost + len(labels),
             lost_labels=len(labels),
             lost_label_batches=tuple(batch.id.hex() for batch in labels[:EXAMPLES_MAX]),
-            lost_label_files=tuple(batch.file_hash.hex() for batch in labels[:EXAMPLES_MAX]),
-            labels_elsewhere=self._labels.elsewhere,
+            labels_elsewhere=len(self._labels.elsewhere),
+            labels_elsewhere_batches=tuple(batch.hex() for batch in self._labels.elsewhere[:EXAMPLES_MAX]),
         )
         return self.missing_files
 

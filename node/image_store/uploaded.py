@@ -10,6 +10,7 @@ An upload may be reported as stored only after `sync`. A power cut before that c
 
 from __future__ import annotations
 
+import errno
 import math
 import os
 import re
@@ -64,6 +65,9 @@ class UploadedFiles(HashedFiles):
         self._surveyed = threading.Event()
         self._opened_at = -math.inf
         self._unsynced: set[bytes] = set()
+        self._discarded: set[bytes] = set()
+        """The files that were deleted after a failed sync, whose requests must fail too."""
+        self._syncing = threading.Lock()
 
     def open(self) -> None:
         """Create the folder and read the totals. S3 need not be reachable."""
@@ -261,30 +265,41 @@ class UploadedFiles(HashedFiles):
                 self.listed.add(digest, Location.BUCKET)
             elif self._local_size(digest) != len(data):
                 self._unsynced.add(digest)  # first, since other threads see the file at once
+                self._discarded.discard(digest)
                 self._local.write(digest, data, time_s=time_s)
                 self.listed.add(digest, Location.FOLDER, len(data))
 
     def sync(self, digests: Collection[bytes]) -> None:
         """Make sure that these stored files are on disk, and then delete the damaged files that they replace.
 
-        If the disk fails, the new files are deleted, because a second sync could succeed without writing them.
+        If the disk fails, all unsynced files are deleted. Linux reports a failure only once, so a second sync could
+        succeed without writing them.
         """
         with self._lock:
             new = self._unsynced.intersection(digests)
-        try:
-            self._local.sync(new)
-        except OSError:
-            with self._lock, suppress(OSError):
-                new &= self._unsynced  # another thread may have synced and acknowledged some
-                self.listed.forget(new)
-                for digest in new:
-                    self._remove_local(digest)
-            raise
+        if new:
+            with self._syncing:
+                self._sync_or_discard(new)
         with self._lock:
-            self._unsynced -= new
+            if not self._discarded.isdisjoint(digests):
+                raise OSError(errno.EIO, os.strerror(errno.EIO))
             for digest in self.among(self.damaged.digests.intersection(digests)):
                 self.damaged.discard(digest)
         self.listed.save()
+
+    def _sync_or_discard(self, digests: set[bytes]) -> None:
+        try:
+            self._local.sync(digests)
+        except OSError:
+            with self._lock, suppress(OSError):
+                lost, self._unsynced = self._unsynced, set()
+                self._discarded |= lost
+                self.listed.forget(lost)
+                for digest in lost:
+                    self._remove_local(digest)
+            raise
+        with self._lock:
+            self._unsynced -= digests
 
     def remove(self, digests: Iterable[bytes]) -> int:
         """Delete the files with the hashes `digests`, and return how many of them existed.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ..image_store.operator_hidden import given_up_marker
 from .doctor_checks import DoctorFinding, good, warning
 
 RESTORE_ADVICE: Final = "restore a backup or have their author submit them again"
@@ -18,7 +19,7 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning("chain", stale["reason"], stale["cure"])
     if missing := status.get("missing_files"):
         yield _published_files(missing)
-        yield from _labels(missing)
+        yield from _labels(missing, mines_alone=bool(status.get("mined_recent_blocks")))
         if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
@@ -35,23 +36,26 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
             )
 
 
-def _labels(missing: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+def _labels(missing: Mapping[str, Any], *, mines_alone: bool) -> Iterator[DoctorFinding]:
+    """Report missing labels. A node that mines alone is probably the one to which every author submits."""
     if lost := missing.get("lost_labels"):
-        cure = "no peer has them, so restore a backup that does, or have their author run: facechain submit --batch FOLDER"
-        if files := missing.get("lost_label_files"):
-            cure += f"; to give up those of the first batch, run: facechain node picture hide {files[0]}"
-        yield warning(
-            "lost labels",
-            f"this node's published labels are lost or damaged for {lost:,} of its batches, such as "
-            f"{', '.join(missing['lost_label_batches'])}",
-            cure,
-        )
+        batches = missing["lost_label_batches"]
+        found = f"this node's published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
+        yield warning("lost labels", found, _labels_cure(batches[0]))
     if others := missing.get("labels_elsewhere"):
-        yield good(
-            "labels",
-            f"this node lacks the labels of {others:,} of other authors' batches; "
-            "if it had them before a restore, ask those authors to submit again",
+        batches = missing["labels_elsewhere_batches"]
+        found = (
+            f"this node lacks the labels of {others:,} of other authors' batches, such as {', '.join(batches)}; "
+            "they were uploaded to another node, or lost in a restore"
         )
+        yield warning("labels", found, _labels_cure(batches[0])) if mines_alone else good("labels", found)
+
+
+def _labels_cure(batch: str) -> str:
+    return (
+        "peers do not pass labels on, so restore a backup, or have their author run `facechain submit --batch FOLDER`; "
+        f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batch)).hex()}"
+    )
 
 
 def _published_files(missing: Mapping[str, Any]) -> DoctorFinding:

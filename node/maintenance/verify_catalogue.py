@@ -17,7 +17,7 @@ from typing import Final
 
 from ...consensus.base.errors import ConsensusError
 from ...media.files.temporary import temporary_folder
-from ..index.block_index import FORMAT, UPGRADED_FORMAT, position_of
+from ..index.block_index import FORMAT, UPGRADED_FORMAT, IndexIncomplete, position_of
 from ..index.catalogue import Catalogue
 from ..index.chain_index import ChainReader
 from ..settings.data_dir import DataDir
@@ -53,6 +53,16 @@ def check_catalogue(layout: DataDir, report: VerifyReport, progress: Progress) -
     path = layout.catalogue
     if report.level < Level.INDEXES or not path.exists():
         return
+    try:
+        _check_copy(layout, report, progress)
+    except (OSError, IndexIncomplete) as error:
+        report.not_checked.append(
+            f"{path}, which needs twice its size in the temporary folder: {error.__cause__ or error}"
+        )
+
+
+def _check_copy(layout: DataDir, report: VerifyReport, progress: Progress) -> None:
+    path = layout.catalogue
     with temporary_folder() as work, ReadOnlyStore.open(layout.store) as store, store.read() as reader:
         copy, rebuilt, chain = work / "copy", work / "rebuilt", ChainReader(reader)
         for suffix in ("", "-wal"):
@@ -66,6 +76,8 @@ def check_catalogue(layout: DataDir, report: VerifyReport, progress: Progress) -
             _complete(copy, chain, report.height, progress)
             rows = _compare(copy, rebuilt, report.pruned_below)
         except (sqlite3.DatabaseError, StoreError, ConsensusError, TypeError, ValueError) as error:
+            if getattr(error.__cause__, "sqlite_errorname", "").startswith(("SQLITE_FULL", "SQLITE_IOERR")):
+                raise
             # The store has just been read without an error, so the copy is at fault.
             cause = str(error.__cause__ or error).partition(";")[0]
             raise CatalogueDamage(str(path), expected="the store's batches and stages", got=cause) from error

@@ -209,6 +209,8 @@ async def test_labels_that_are_newer_than_the_list_of_uploads_are_missed(tmp_pat
         assert (finding.name, finding.state) == (
             ("lost labels", "warning") if expected[0] else ("labels", "good")
         )
+        alone = list(examine_status({"missing_files": asdict(missing), "mined_recent_blocks": True}))[-1]
+        assert (alone.state, newer[1].id.hex() in alone.found) == ("warning", True)
         if author == "uploaded before":
             options = ["--data-dir", str(tmp_path), "--api", f"http://{node.addresses.api}"]
             for verb, left in (("hide", []), ("show", [finding.found])):

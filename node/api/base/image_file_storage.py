@@ -249,7 +249,6 @@ class ImageFileStore:
 
     def keep(self, digest: bytes, data: bytes) -> bool:
         """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
-        self.files.check(digest)
         is_new = self._keep(digest, data)
         self._sync((digest,))
         self._warn()
@@ -265,8 +264,9 @@ class ImageFileStore:
         if not is_checked and not is_encrypted_image(data):
             check_image(data)
         self.files.wait_for_totals()
+        self.files.check(digest)
         with self._lock:
-            if self.files.size_of(digest) == len(data):
+            if digest in self.files:
                 self.promises += 1
                 return False
             self._check_space(len(data))

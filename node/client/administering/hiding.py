@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from ...image_store.operator_hidden import given_up_marker
 from ..base.errors import NotFoundError
 from ..submitting.batch_parts import all_parts
 from ..submitting.statement_signing import status_if_held
@@ -32,7 +33,7 @@ async def find_image(client: NodeApi, digest: bytes) -> HidingTarget:
 
 
 async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
-    """Return the whole batch, the other statement, the image or the lost file of labels that has this id or hash.
+    """Return the whole batch, the other statement, the image or the marker of lost labels that has this id or hash.
 
     Statements come first, because an author could register a batch's id as the hash of an image.
 
@@ -43,7 +44,8 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
     status = await status_if_held(client, parts[0] if parts else digest)
     if status is None:
         missing = (await client.status()).content.get("missing_files") or {}
-        if digest.hex() in missing.get("lost_label_files", ()):
+        batches = (*missing.get("lost_label_batches", ()), *missing.get("labels_elsewhere_batches", ()))
+        if any(digest == given_up_marker(bytes.fromhex(batch)) for batch in batches):
             return HidingTarget(files=(digest,))
         try:
             return await find_image(client, digest)

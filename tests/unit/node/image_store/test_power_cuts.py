@@ -75,10 +75,13 @@ def test_failed_sync_takes_the_upload_back_and_keeps_the_cached_copy(store, fold
         raise OSError(errno.EIO, "failed")
 
     assert folders.fetched.keep({DIGEST: DATA}, 1)
+    store.files.write(*FILES[1])  # of another request
     monkeypatch.setattr(os, "fsync", fail)
     with pytest.raises(OSError, match="failed"):
         store.put(DIGEST, DATA)
     assert (store.uploaded([DIGEST]), store.files.count, store.get(DIGEST)) == (set(), 0, DATA)
+    with pytest.raises(OSError, match="Input/output"):
+        store.files.sync([FILES[1][0]])
 
 
 @pytest.mark.parametrize("is_surveyed", [False, True])
