@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ..base.errors import DecodeError
+from ..base.unicode_versions import is_word_character
 from ..enums_and_permissions import PERMISSIONS, Kind, RoleAction
 from ..payloads import RoleProposal
 
@@ -67,7 +68,7 @@ def _is_allowed(name: str) -> bool:
     return (
         0 < len(name) <= NAME_CHARACTERS_MAX
         and name == unicodedata.normalize("NFKC", " ".join(name.split()))
-        and all(letter in _PUNCTUATION or unicodedata.category(letter)[0] in "LMN" for letter in name)
+        and all(letter in _PUNCTUATION or is_word_character(letter) for letter in name)
         and _KEY.fullmatch(name) is None
     )
 

@@ -7,14 +7,15 @@ from typing import Final
 
 from ...consensus.audit.model_terms import CELEBA_GENERATORS
 from ..portraits.recipe import PORTRAITS_SHA256
-from .cards import v2
+from .cards import v3
 from .cards.model_facts import ModelFacts
-from .cards.v2 import CELEBA, VARIETIES
+from .cards.v2 import CELEBA
+from .cards.v3 import VARIETIES
 
 __all__ = ["CELEBA", "PORTRAITS", "VARIETIES", "ModelFacts", "facts_of"]
 
 PORTRAITS: Final = replace(
-    v2.PORTRAITS,
+    v3.PORTRAITS,
     file_bytes=25_000,
     figures=(
         ("Fréchet distance to real faces in DINOv2, at normal variety (other real faces: 97)", "353"),

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Protocol
 
+from ...consensus.base.unicode_versions import NEWEST
 from ..files.atomic_write import write_file
 from ..portraits.options import ATTRIBUTES
 from .cards.model_facts import ModelFacts
@@ -25,7 +26,6 @@ from .cards.v2 import (
     END,
     FAIRFACE_CREDIT,
     INSTALL_COMMAND,
-    INSTALL_STEPS,
     INSTALL_WARNING,
     LOAD_LINES,
     PERSON_ID_COLUMN,
@@ -35,6 +35,7 @@ from .cards.v2 import (
     Wording2,
     license_of,
 )
+from .cards.v3 import INSTALL_STEPS, Wording3
 from .croissant import (
     Description,
     Published,
@@ -76,9 +77,9 @@ __all__ = [
 ]
 
 CARD_BYTES_MAX: Final = 2**23
-CARD_VERSION: Final = 2
+CARD_VERSION: Final = 3
 """The version of the wording. Audits of fetched folders need the earlier ones too; see the package `cards`."""
-WORDINGS: Final[Mapping[int, Wording2]] = {1: Wording1(), 2: Wording2()}
+WORDINGS: Final[Mapping[int, Wording2]] = {1: Wording1(), 2: Wording2(), 3: Wording3()}
 _HEADING: Final = re.compile(
     rf"^---(?:\r?\n)+# (?:.*(?:\r?\n)+(?P<below>.*?), titled by .*{ABOUT_TITLES}|(?P<heading>[^\r\n]*))",
     re.MULTILINE,
@@ -125,6 +126,8 @@ class DataCard:
     author: str | None = None
     """The author's name or key as plain text, which is shown with `batch_title`."""
     version: int = CARD_VERSION
+    unicode: int = NEWEST
+    """See `Wording2.unicode`."""
 
     @property
     def facts(self) -> ModelFacts | None:
@@ -150,7 +153,7 @@ def counted_columns(variety: str | None) -> tuple[str, ...]:
 
 def describe(card: DataCard, table: TableSummary, published: Published | None = None) -> dict[str, str]:
     """Return the card and the Croissant file for a table, by their names."""
-    wording = WORDINGS[card.version]
+    wording = replace(WORDINGS[card.version], unicode=card.unicode)
     link = None if published is None else published.link
     texts = {
         CROISSANT_FILE: croissant_text(replace(description_of(card), link=link), table),
@@ -215,12 +218,13 @@ def with_registration(
     is_generated: bool,
     is_provable: bool = False,
     version: int = CARD_VERSION,
+    unicode: int = NEWEST,
 ) -> str:
     """Return a card whose last section is about this registration.
 
     `is_provable` says that any auditor can generate the images again.
     """
-    section = WORDINGS[version].registration_section(
+    section = replace(WORDINGS[version], unicode=unicode).registration_section(
         registration, is_published=is_published, is_generated=is_generated, is_provable=is_provable
     )
     before, _, rest = text.partition(BEGIN)

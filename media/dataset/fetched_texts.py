@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.model_terms import has_declared_origin, registered_terms
+from ...consensus.base.unicode_versions import NEWEST, VERSIONS, version_of
 from ..formats.identification import JPEG, format_of
 from ..portraits.recipe import names_portraits
 from .card import CARD_VERSION, WORDINGS, DataCard, counted_columns, describe, with_registration
@@ -32,8 +33,8 @@ if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from .published_labels import PublishedLabels
 
-WRITER: Final = "facechain-fetched-folder-2"
-WRITERS: Final = {"facechain-fetched-folder-1": 1, WRITER: 2}
+WRITER: Final = "facechain-fetched-folder-3"
+WRITERS: Final = {"facechain-fetched-folder-1": 1, "facechain-fetched-folder-2": 2, WRITER: 3}
 """The version of the card that each writer gives."""
 
 
@@ -48,6 +49,8 @@ class FetchedTexts:
     """The registered columns that the table lacks."""
     by_other_writers: Sequence[Mapping[str, bytes]] = ()
     """The files, without the table, as the other versions word them. Their lines are not a user's."""
+    under_other_pythons: Sequence[Mapping[str, bytes]] = ()
+    """The files, without the table, as the same writer gave them under older versions of Unicode."""
 
 
 def registration_of(batch: RegisteredBatch, link: str | None = None) -> FolderRegistration:
@@ -107,8 +110,18 @@ def fetched_texts(
         files={METADATA_FILE: b"".join(lines), **folder.descriptions(writer)},
         labels=folder.labels,
         missing_labels=folder.missing_labels,
-        by_other_writers=[folder.descriptions(other) for other in WRITERS if other != writer],
+        by_other_writers=[
+            folder.descriptions(other, unicode)
+            for other in WRITERS
+            if other != writer
+            for unicode in _unicodes(other)
+        ],
+        under_other_pythons=[folder.descriptions(writer, unicode) for unicode in _unicodes(writer)[:-1]],
     )
+
+
+def _unicodes(writer: str) -> Sequence[int]:
+    return VERSIONS if WORDINGS[WRITERS[writer]].DEPENDS_ON_PYTHON else (NEWEST,)
 
 
 class FolderWriter:
@@ -153,14 +166,14 @@ class FolderWriter:
         """The registered columns that the table lacks."""
         return tuple(name for name in self._chain.committed if name not in self._added | self._authored)
 
-    def descriptions(self, writer: str = WRITER) -> dict[str, bytes]:
+    def descriptions(self, writer: str = WRITER, unicode: int = NEWEST) -> dict[str, bytes]:
         """Return the card, the Croissant file and the registration file for the lines so far, by their names."""
-        registration, card = replace(self._registration, writer=writer), self._card(WRITERS[writer])
+        registration, card = replace(self._registration, writer=writer), self._card(WRITERS[writer], unicode)
         parts = [part.provenance for part in self._batch.parts]
         published = Published(
             batch=registration.batch,
             network=registration.network_id,
-            author=_author_of(self._batch),
+            author=_author_of(self._batch, unicode),
             time_ms=max(part.block_time_ms for part in parts),
             link=registration.link,
         )
@@ -173,16 +186,17 @@ class FolderWriter:
             is_generated=is_generated,
             is_provable=is_generated and card.variety is not None and all(map(names_portraits, parts)),
             version=card.version,
+            unicode=unicode,
         )
         files = {name: text.encode(errors="replace") for name, text in texts.items()}
         return files | {REGISTRATION_FILE: encode_registration(registration)}
 
-    def _card(self, version: int) -> DataCard:
+    def _card(self, version: int, unicode: int) -> DataCard:
         batch, provenance, wording = self._batch, self._batch.provenance, WORDINGS[version]
         return DataCard(
             title=wording.summary(self._images, (part.provenance.claimed_as for part in batch.parts)),
-            batch_title=title_of(provenance),
-            author=_author_of(batch),
+            batch_title=title_of(provenance, unicode),
+            author=_author_of(batch, unicode),
             images_hash=batch.id,
             model=None if provenance.model is None else provenance.model.stage,
             terms=self._registration.terms,
@@ -192,11 +206,13 @@ class FolderWriter:
             suffixes=tuple(sorted(self._suffixes)),
             notes=wording.notes(self.missing_labels),
             version=version,
+            unicode=unicode,
         )
 
 
-def _author_of(batch: RegisteredBatch) -> str:
-    return batch.provenance.author_name or batch.provenance.author.hex()
+def _author_of(batch: RegisteredBatch, unicode: int) -> str:
+    name = batch.provenance.author_name
+    return name if name and max(map(version_of, name)) <= unicode else batch.provenance.author.hex()
 
 
 def _take_new(

@@ -58,6 +58,17 @@ CHARTS: Final = frozenset(
 )
 """The charts that `produce` draws, by their paths in the folder."""
 
+FETCHED_FILES: Final = frozenset({METADATA_FILE, CARD_FILE, CROISSANT_FILE, REGISTRATION_FILE, PROOF_FILE})
+"""The files that `fetch` writes beside the images of any batch."""
+PRODUCED_FILES: Final = CHARTS | {
+    *(BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, PERCEPTUAL_FILE, HASHES_FILE, EXPRESSIONS_FILE),
+    *(
+        f"{CLUSTERING_FOLDER}/{name}"
+        for name in (CLUSTERS_FILE, CLUSTER_LABELS_FILE, CLUSTER_DESCRIPTIONS_FILE, STAGE_FILE)
+    ),
+}
+"""The further files that `produce` may write."""
+
 _OWN_FORMAT: Final = b'"facechain-'
 
 

@@ -9,9 +9,10 @@ A title proves nothing and need not be unique, so show it only with the batch's 
 
 from __future__ import annotations
 
-import unicodedata
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
+
+from ...consensus.base.unicode_versions import NEWEST, is_control
 
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
@@ -23,26 +24,28 @@ TITLE_STAGE_NAME: Final = "title only, no clusters"
 
 _JOINERS: Final = "\u200c\u200d"
 """Invisible characters that Persian, Indic scripts and emoji need."""
-_HIDDEN_CATEGORIES: Final = frozenset({"Cc", "Cf", "Cs", "Co"})
 
 
-def title_in(clustering_details: Iterable[tuple[str, str]]) -> str | None:
+def title_in(clustering_details: Iterable[tuple[str, str]], unicode: int = NEWEST) -> str | None:
     """Return a batch's title as `safe_title` gives it, from the details of the stage `header.clustering`."""
-    return safe_title(dict(clustering_details).get(TITLE_DETAIL, ""))
+    return safe_title(dict(clustering_details).get(TITLE_DETAIL, ""), unicode)
 
 
-def title_of(provenance: Provenance) -> str | None:
+def title_of(provenance: Provenance, unicode: int = NEWEST) -> str | None:
     """Return the title of the batch that a verified proof is about, or None if it has none."""
     clustering = provenance.stage(provenance.header.clustering)
-    return None if clustering is None else title_in(clustering.stage.details)
+    return None if clustering is None else title_in(clustering.stage.details, unicode)
 
 
-def safe_title(text: str) -> str | None:
+def safe_title(text: str, unicode: int = NEWEST) -> str | None:
     """Return any text as one short line without control or direction characters, or None if nothing is left.
 
-    The result is plain text. HTML, Markdown and shells still need their own escaping.
+    The result is plain text. HTML, Markdown and shells still need their own escaping. `unicode` is the version of
+    Unicode that says what a control character is.
     """
-    line = " ".join("".join(letter for letter in text if letter.isspace() or _is_shown(letter)).split())
+    line = " ".join(
+        "".join(letter for letter in text if letter.isspace() or _is_shown(letter, unicode)).split()
+    )
     if len(line) > TITLE_CHARACTERS_MAX:
         line = f"{line[: TITLE_CHARACTERS_MAX - 1]}…"
     return line if line.strip(f" {_JOINERS}") else None
@@ -60,5 +63,5 @@ def checked_title(text: str) -> str:
     return title
 
 
-def _is_shown(letter: str) -> bool:
-    return letter in _JOINERS or unicodedata.category(letter) not in _HIDDEN_CATEGORIES
+def _is_shown(letter: str, unicode: int = NEWEST) -> bool:
+    return letter in _JOINERS or not is_control(letter, unicode)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from ....consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
 from ....consensus.base.hashing import sha256
+from ....consensus.base.unicode_versions import NEWEST, is_digit, is_printable
 from ...marks.generator_model import VERSION_DETAIL, model_label
 from ...portraits.options import ATTRIBUTES
 from ...portraits.recipe import PORTRAITS_SHA256
@@ -125,9 +126,16 @@ VARIETIES: Final = {
 """What each variety of `portraits` does."""
 
 
+@dataclass(frozen=True, kw_only=True)
 class Wording2:
     """The sentences of version 2, and their order."""
 
+    unicode: int = NEWEST
+    """The version of Unicode in the Python that wrote the texts. Release 0.8.0 left out what that did not know."""
+
+    DEPENDS_ON_PYTHON: ClassVar[bool] = True
+    VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
+    INSTALL_STEPS: ClassVar[str] = INSTALL_STEPS
     NO_LICENSE: ClassVar[str | None] = NO_LICENSE
     REGENERATE: ClassVar[str] = " --regenerate"
     HAS_PUBLICATION: ClassVar[bool] = True
@@ -148,8 +156,8 @@ class Wording2:
     def heading(self, summary: str, title: str, author: str | None) -> str:
         """Return the heading of a batch with a title, and the line below it."""
         # Markdown also links a bare address, and drops the # that ends a heading.
-        shown = re.sub(r"(?i):(?=//)|(?<=www)\.|@|(?<= )#", r"\\\g<0>", _as_text(title))
-        return f"{shown}\n\n{summary}, titled by {_as_text(author or 'its author')}. {ABOUT_TITLES}"
+        shown = re.sub(r"(?i):(?=//)|(?<=www)\.|@|(?<= )#", r"\\\g<0>", self._as_text(title))
+        return f"{shown}\n\n{summary}, titled by {self._as_text(author or 'its author')}. {ABOUT_TITLES}"
 
     def column_meanings(self, derived: Iterable[str], authored: Iterable[str]) -> dict[str, str]:
         """Explain, in Markdown, the columns that follow from the chain and those that the author has published."""
@@ -168,22 +176,24 @@ class Wording2:
         """Return the card of a batch that has no title and is not registered."""
         by_meaning: dict[str, list[str]] = {}
         for name, meaning in card.columns.items():
-            by_meaning.setdefault(meaning, []).append(f"`{name}`" if name.isidentifier() else _as_text(name))
+            by_meaning.setdefault(meaning, []).append(
+                f"`{name}`" if name.isidentifier() else self._as_text(name)
+            )
         lines = [
             *_header(card, table),
             f"\n# {card.title}\n",
-            *_origin(card),
+            *self._origin(card),
             "\n## Columns\n",
             "- `image`: the image.",
             *(f"- {', '.join(names)}: {meaning}" for meaning, names in by_meaning.items()),
-            *(f"\n{_as_text(note)}" for note in card.notes),
+            *(f"\n{self._as_text(note)}" for note in card.notes),
             *_unknown_suffixes(card),
             *self._loading(),
             (
                 "\nAfter you edit the table or move this folder, pass "
                 '`download_mode="force_redownload"` to `datasets.load_dataset`, or it uses its cache.\n'
             ),
-            *_make_up(card, table),
+            *self._make_up(card, table),
             *_about_model(self.facts(card)),
             _section("This batch is not registered yet. Its author can register it with `facechain submit`."),
         ]
@@ -195,7 +205,7 @@ class Wording2:
         model = (
             "a generator that is not recorded"
             if card.model is None
-            else f"the generator {_model_name(card.model)}"
+            else f"the generator {self._model_name(card.model)}"
         )
         origin = (
             f"The author declares that {model} made the images."
@@ -206,7 +216,7 @@ class Wording2:
             title=card.title,
             origin=origin + ("" if card.variety is None else f" Their variety is {card.variety}."),
             license=PORTRAITS_LICENSE if terms == PORTRAITS_TERMS else terms,
-            credit="; ".join(_credits(card)) or None,
+            credit="; ".join(self._credits(card)) or None,
             facts=self.facts(card),
             meanings={name: meaning.replace("**", "") for name, meaning in card.columns.items()},
             other_meaning="added by a user.",
@@ -223,7 +233,7 @@ class Wording2:
         paragraphs = [
             (
                 f"- **Batch:** `{batch}`\n"
-                f"- **Network:** {_as_text(registration.network_name)} (`{network}`)\n"
+                f"- **Network:** {self._as_text(registration.network_name)} (`{network}`)\n"
                 f"- **Author:** `{registration.author.hex()}`"
                 + ("" if link is None else f"\n- **Link:** <{link}>")
             ),
@@ -267,7 +277,53 @@ class Wording2:
         )
 
     def _installation(self) -> Iterable[str]:
-        return "### Install facechain", f"{INSTALL_WARNING} {INSTALL_STEPS}", f"    {INSTALL_COMMAND}"
+        return "### Install facechain", f"{INSTALL_WARNING} {self.INSTALL_STEPS}", f"    {INSTALL_COMMAND}"
+
+    def _make_up(self, card: DataCard, table: TableSummary) -> Iterator[str]:
+        if card.variety is None:
+            return
+        yield "## Make-up\n"
+        yield f"- **People:** {len(table.counts[PERSON_ID]):,}"
+        yield f"- **Variety:** {card.variety}. {self.VARIETIES[card.variety]}"
+        yield "\n| requested | images |\n|---|---|"
+        for name, values in ATTRIBUTES.items():
+            counts = table.counts[name]
+            yield f"| `{name}` | {', '.join(f'{value}: {counts[value]:,}' for value in values if counts[value])} |"
+        yield ""
+
+    def _model_name(self, model: ModelRecord) -> str:
+        is_celeba = model.artifact.hex() in CELEBA_GENERATORS
+        return "celeba-32" if is_celeba else model_label(model.name, dict(model.details).get(VERSION_DETAIL))
+
+    def _credits(self, card: DataCard) -> Iterator[str]:
+        terms = card.terms or ""
+        if PORTRAITS_TERMS in terms or (card.model is not None and card.model.artifact == PORTRAITS_SHA256):
+            yield FAIRFACE_CREDIT
+        if CELEBA_TERMS in terms:
+            yield CELEBA_CREDIT
+
+    def _origin(self, card: DataCard) -> Iterator[str]:
+        generator, model, terms = "not recorded", card.model, card.terms or ""
+        if model is not None:
+            weights, generator = model.artifact.hex(), self._as_text(self._model_name(model))
+            generator += f" (SHA-256 `{weights}`)" if any(model.artifact) else ""
+        yield f"- **Generator:** {generator}"
+        if card.is_declared:
+            yield "- **Origin:** declared by the author. Another program made the images, and they cannot be regenerated."
+        yield f"- **Terms:** {self._as_text(terms or 'not stated, so ask the author before you use the images')}"
+        if terms == PORTRAITS_TERMS:
+            yield f"- **Licence:** <{PORTRAITS_LICENSE}>"
+        yield from (f"- **Credit:** {credit}" for credit in self._credits(card))
+
+    def _as_text(self, text: str) -> str:
+        """Escape a user's text, so that Markdown makes no link, image, heading or HTML of it."""
+        shown = "".join(filter(self._is_shown, " ".join(text.split())))
+        escaped = re.sub(r"[\\`*_\[\]<>&|~$]|^[#+-]", r"\\\g<0>", shown)
+        starts_a_list = shown[1:2] in {".", ")"} and is_digit(shown[0])
+        return f"{escaped[0]}\\{escaped[1:]}" if starts_a_list else escaped
+
+    def _is_shown(self, letter: str) -> bool:
+        return is_printable(letter, self.unicode)
 
 
 def license_of(terms: str | None) -> str:
@@ -304,54 +360,8 @@ def _unknown_suffixes(card: DataCard) -> Iterator[str]:
         )
 
 
-def _make_up(card: DataCard, table: TableSummary) -> Iterator[str]:
-    if card.variety is None:
-        return
-    yield "## Make-up\n"
-    yield f"- **People:** {len(table.counts[PERSON_ID]):,}"
-    yield f"- **Variety:** {card.variety}. {VARIETIES[card.variety]}"
-    yield "\n| requested | images |\n|---|---|"
-    for name, values in ATTRIBUTES.items():
-        counts = table.counts[name]
-        yield f"| `{name}` | {', '.join(f'{value}: {counts[value]:,}' for value in values if counts[value])} |"
-    yield ""
-
-
 def _about_model(facts: ModelFacts | None) -> Iterator[str]:
     if facts is not None:
         limits = (*facts.limits, *facts.biases, facts.privacy)
         for heading, sentences in (("What is behind the faces", facts.lineage), ("Limits", limits)):
             yield from (f"## {heading}\n", *(f"- {sentence}" for sentence in sentences), "")
-
-
-def _model_name(model: ModelRecord) -> str:
-    is_celeba = model.artifact.hex() in CELEBA_GENERATORS
-    return "celeba-32" if is_celeba else model_label(model.name, dict(model.details).get(VERSION_DETAIL))
-
-
-def _credits(card: DataCard) -> Iterator[str]:
-    terms = card.terms or ""
-    if PORTRAITS_TERMS in terms or (card.model is not None and card.model.artifact == PORTRAITS_SHA256):
-        yield FAIRFACE_CREDIT
-    if CELEBA_TERMS in terms:
-        yield CELEBA_CREDIT
-
-
-def _origin(card: DataCard) -> Iterator[str]:
-    generator, model, terms = "not recorded", card.model, card.terms or ""
-    if model is not None:
-        weights, generator = model.artifact.hex(), _as_text(_model_name(model))
-        generator += f" (SHA-256 `{weights}`)" if any(model.artifact) else ""
-    yield f"- **Generator:** {generator}"
-    if card.is_declared:
-        yield "- **Origin:** declared by the author. Another program made the images, and they cannot be regenerated."
-    yield f"- **Terms:** {_as_text(terms or 'not stated, so ask the author before you use the images')}"
-    if terms == PORTRAITS_TERMS:
-        yield f"- **Licence:** <{PORTRAITS_LICENSE}>"
-    yield from (f"- **Credit:** {credit}" for credit in _credits(card))
-
-
-def _as_text(text: str) -> str:
-    """Escape a user's text, so that Markdown makes no link, image, heading or HTML of it."""
-    printable = "".join(filter(str.isprintable, " ".join(text.split())))
-    return re.sub(r"[\\`*_\[\]<>&|~$]|^[#+-]|(?<=^\d)[.)]", r"\\\g<0>", printable)

@@ -1,0 +1,69 @@
+"""The wording of `facechain-fetched-folder-3`. It is the same under every Python."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import ClassVar, Final
+
+from ....consensus.base.unicode_versions import is_control
+from . import v2
+from .model_facts import ModelFacts
+
+INSTALL_STEPS: Final = (
+    "Ask the data set's author or the node's operator for facechain's wheel or source folder. Generating images again "
+    "needs ONNX Runtime, and so Python 3.11 to 3.14. With one of those, install facechain in a virtual environment:"
+)
+VARIETIES: Final = v2.VARIETIES | {
+    "studio": "The faces are mostly well lit in every skin tone, and nearly frontal."
+}
+
+_TRAINING: Final = v2.PORTRAITS.lineage[:-1]
+_STUDIO_FIT: Final = (
+    "The variety studio was fitted with dlib's recogniser and three more networks: VGG-16 (the licence of the weights "
+    "that were used is not recorded; trained on ImageNet), MobileFaceNet (no licence; trained on CASIA-WebFace) and "
+    "FaceNet (MIT; trained on CASIA-WebFace)."
+)
+_RESTRICTED: Final = (
+    "{} allow only non-commercial use, and the other data sets behind these networks have terms of their own. The "
+    "generator has none of their images, and no weights of these networks. It is an open legal question whether "
+    "those terms extend to it."
+)
+_SKIN_IN_STUDIO: Final = (
+    'In the variety studio, "dark" asks for dark skin and not for dim light, although some dark faces still look dim. '
+    'In the varieties low, normal and high, "skin" is the lightness in the image, so do not compare the labels.'
+)
+_STUDIO_BIASES: Final = (
+    "FaceNet takes two dark-skinned strangers for one person twice as often as in the variety low.",
+    "People of 50 and older look younger than in the variety low.",
+)
+_STUDIO_LINEAGE: Final = (*_TRAINING, _STUDIO_FIT, _RESTRICTED.format("ImageNet, VGG Face and CASIA-WebFace"))
+
+PORTRAITS: Final = replace(v2.PORTRAITS, lineage=_STUDIO_LINEAGE)
+"""The facts about `portraits` with all its varieties."""
+
+
+class Wording3(v2.Wording2):
+    """Version 3 says what a proof covers, and names the terms of what is behind `portraits`."""
+
+    DEPENDS_ON_PYTHON = False
+    VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
+    INSTALL_STEPS = INSTALL_STEPS
+
+    def _portrait_facts(self, variety: str | None, /) -> ModelFacts:
+        if variety is None:
+            return PORTRAITS
+        if variety != "studio":
+            return replace(PORTRAITS, lineage=(*_TRAINING, _RESTRICTED.format("ImageNet and VGG Face")))
+        sex, _, *others = PORTRAITS.biases
+        return replace(PORTRAITS, biases=(sex, _SKIN_IN_STUDIO, *_STUDIO_BIASES, *others))
+
+    def _offline_check(self, command: str, /) -> Iterable[str]:
+        shown, *others = super()._offline_check(command)
+        yield shown
+        if self.REGENERATE in command:
+            yield "This can prove that no image in this folder is a photograph."
+        yield from others
+
+    def _is_shown(self, letter: str) -> bool:
+        return not is_control(letter)
