@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
     from ...consensus.image_records import Record
     from ...gan.faces.regenerate_image import ImageRegenerator, Regeneration
+    from ...media.pixels.pixel_hashing import Pixels
     from ...media.verdict.examine_image import AuditedImage
     from ...node.client.auditing.image.regeneration_result import Reproduction
     from ...node.client.auditing.image.regenerator import RegenerationPolicy
@@ -74,7 +75,7 @@ def regenerate_flags(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--regenerate",
             is_flag=True,
-            help="Generate every image again and compare the pixels, and fail if that cannot be tried. Without it, "
+            help="Generate every image again and compare the pixels. Never exit with 0 if that cannot be done. Without it, "
             "only public images of the built-in 'portraits' are generated: of many, a random sample.",
         ),
         click.option("--no-regenerate", is_flag=True, help="Generate no image again."),
@@ -104,13 +105,16 @@ def regenerate_registered(
         CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
     from ...media.portraits.recipe import CannotRegenerate, check_generated
+    from ...node.client.auditing.image.image_reading import registered_pixels
 
     try:
         check_generated(story)
     except CannotRegenerate as error:
         raise CheckFailedError(f"{error.message}; {CANNOT_REGENERATE}") from error
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
-    return _Generators(means).regenerate(story, seed, story.record, image)
+    return _Generators(means).regenerate(
+        story, seed, story.record, registered_pixels(image, story.record.pixel_hash)
+    )
 
 
 def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
@@ -142,10 +146,9 @@ class _Generators:
         )
 
     def regenerate(
-        self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
+        self, story: Provenance, seed: bytes, record: Record, pixels: Pixels | None
     ) -> Regeneration:
         from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage
-        from ...node.client.auditing.image.image_reading import registered_pixels
 
         registered = RegisteredImage(
             pixel_hash=record.pixel_hash,
@@ -155,7 +158,6 @@ class _Generators:
             micro_batch=story.header.micro_batch,
             details=generation_details(story),
         )
-        pixels = registered_pixels(image, record.pixel_hash)
         try:
             return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
         except OtherModelError as error:
@@ -167,15 +169,37 @@ class _Generators:
     def compare(
         self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Reproduction:
-        from ...node.client.auditing.image.regeneration_result import Reproduction
+        from ...node.client.auditing.image.image_reading import registered_pixels
+        from ...node.client.auditing.image.regeneration_result import Reproduction, outcome_of
 
-        found = self.regenerate(story, seed, record, image)
+        pixels = registered_pixels(image, record.pixel_hash)
+        found = self.regenerate(story, seed, record, pixels)
+        outcome = outcome_of(
+            difference_levels=found.difference_levels,
+            tolerance_levels=found.tolerance_levels,
+            is_comparable=pixels is not None and not found.may_have_trustmark,
+        )
+        if outcome is False and found.difference_levels is None:
+            return Reproduction(regenerated=False, text="an image of another size")
         return Reproduction(
-            regenerated=found.is_within_rounding,
+            regenerated=outcome,
+            error=_why_undecided(found) if outcome is None else None,
             text=describe_regeneration(found)
             + ("" if found.is_exact else f". {explain_difference(found, story)}"),
             difference_levels=found.difference_levels,
         )
+
+
+def _why_undecided(found: Regeneration) -> CheckFailedError:
+    if found.may_have_trustmark:
+        return CheckFailedError(
+            "the pixels differ slightly, as they would with a TrustMark watermark",
+            advice="if the batch has one, give its models with --trustmark-models",
+        )
+    return CheckFailedError(
+        "the model gives another hash here, which proves no fraud, because machines round differently",
+        advice="audit the image's file, so that the difference can be measured",
+    )
 
 
 def describe_regeneration(found: Regeneration) -> str:
@@ -183,7 +207,8 @@ def describe_regeneration(found: Regeneration) -> str:
     if found.is_exact:
         return "exactly the registered pixels"
     if found.is_within_rounding:
-        return "the registered pixels except for rounding: no value differs by more than one level of 255"
+        levels = "one level" if found.difference_levels == 1 else f"{found.difference_levels} levels"
+        return f"the registered pixels except for rounding: no value differs by more than {levels} of 255"
     if found.difference_levels is None:
         return "other pixels"
     return f"other pixels, which differ by up to {found.difference_levels} levels of 255"

@@ -20,7 +20,6 @@ from .data_set_statements import (
     EXACT,
     FROM_LINK,
     HASHES_PROVEN,
-    NOT_EXACT,
     ONLY_FROM_LINK,
     WITHDRAWALS_UNPROVEN,
     brief_proof_lines,
@@ -33,11 +32,14 @@ from .data_set_statements import (
     label_lines,
     labels_text,
     names_text,
+    not_exact_line,
     proof_age_line,
     proof_lines,
+    unchecked_text,
 )
 from .short_texts import images_text
 
+_REASON_CHARACTERS_MAX: Final = 86
 _NO_FILES: Final = (
     "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
@@ -109,7 +111,7 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
     proven = found_images_proven_briefly(found.proven) if is_inexact else _proven(found)
     lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
     if is_inexact:
-        lines.append(NOT_EXACT)
+        lines.append(not_exact_line(found.added, _brief_reason(found)))
     if found.folder is None:
         lines.append(_NO_FILES)
     elif found.excused or found.is_exact:
@@ -122,6 +124,11 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
         lines.append(WITHDRAWALS_UNPROVEN)
     stories = [part.provenance for part in found.batch.parts]
     return [*lines, *facts(brief_rows(stories, batch=found.batch.id, is_trusted=found.network_trusted))]
+
+
+def _brief_reason(found: BatchAudit) -> str | None:
+    """Return why a folder is not exact, if that fits into the line."""
+    return found.why_not_exact if len(found.why_not_exact or "") <= _REASON_CHARACTERS_MAX else None
 
 
 def _completeness(found: BatchAudit) -> str:
@@ -138,8 +145,7 @@ def _headline(found: BatchAudit) -> str:
     faults = []
     if count := counts.pop(ImageProblem.NOT_REPRODUCED, 0):
         faults.append(f"the registered model does not give {images_text(count)} of this batch")
-    if count := counts.pop(ImageProblem.UNPROVEN, 0):
-        faults.append(f"{images_text(count)} could not be generated again")
+    unchecked = counts.pop(ImageProblem.UNPROVEN, 0)
     if found.labels is not None and found.labels.problems:
         counts.pop(ImageProblem.RELABELLED, 0)
         faults.append("the labels are not the registered ones")
@@ -157,6 +163,8 @@ def _headline(found: BatchAudit) -> str:
         faults.append(f"the table of labels, {METADATA_FILE}, is missing")
     if is_unvouched:
         faults.append("you have no trust anchor for this chain")
+    if unchecked:
+        faults.append(unchecked_text(unchecked, found.not_tried))
     if faults or found.result is not Result.VERIFIED:
         return "; ".join(faults) or f"the batch is {found.result.value}"
     header = found.batch.provenance.header

@@ -32,6 +32,9 @@ GONE: Final = "gone"
 """The result of a line which says that the earlier lines on its subject no longer count."""
 GONE_HEADLINE: Final = "this file is no longer there, or is no longer a fault"
 
+FOLDER_EXACT: Final = "folder_exact"
+"""The field of an image's line that says whether its folder is exact. `exact` is about the image's own pixels."""
+
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
     *("record_index", "block", "not_before_ms", "not_after_ms", "match_distance"),
@@ -99,7 +102,7 @@ def json_line(item: Audited, not_checked: Sequence[str] = (), *, exact: bool | N
     if not_checked:
         content["not_checked"] = list(not_checked[:SHOWN_MAX])
     if exact is not None:
-        content["exact"] = exact
+        content[FOLDER_EXACT] = exact
     return json.dumps(content)
 
 

@@ -28,7 +28,7 @@ WITHDRAWALS_UNPROVEN: Final = "The proof does not rule out that single images we
 
 _NAMES_CHARACTERS_MAX: Final = 50
 _SAME_PIXELS: Final = "this machine generated the same pixels from the registered seed"
-EXACT: Final = f"Proven: the data set holds no photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
+EXACT: Final = f"Proven: no image in this folder is a photograph. It has only what `fetch` writes, and for every image {_SAME_PIXELS}."
 HASHES_PROVEN: Final = f"Proven: for every registered pixel hash, {_SAME_PIXELS}."
 
 
@@ -85,6 +85,19 @@ def brief_proof_lines(found: BatchAudit | LooseAudit, *, proven: str | None) -> 
     others = dict.fromkeys((*tables, *(found.not_compared if proven else ())))
     if names := [name for name in others if name not in files]:
         yield f"Not compared: {_few_names(names)}."
+
+
+def not_exact_line(added: Sequence[str], why: str | None = None) -> str:
+    """Say in brief why a data set is not exact. Files that facechain did not write go before any other reason."""
+    if added:
+        return f"Not exact: facechain did not write {_few_names(added)}."
+    return NOT_EXACT if why is None else f"Not exact: {printable_name(why)}."
+
+
+def unchecked_text(count: int, reasons: Sequence[str]) -> str:
+    """Say that images could not be checked by generating them again, and why if there is one reason."""
+    cause = f", because {reasons[0].partition(';')[0]}" if len(reasons) == 1 else ""
+    return f"{images_text(count)} could not be checked{cause}"
 
 
 def proof_age_line(batches: Iterable[RegisteredBatch], *, withdrawals_proven: bool) -> str:

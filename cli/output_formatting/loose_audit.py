@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from ...consensus.audit.model_terms import registered_terms
+from ...media.dataset.layout import FETCHED_FILES
 from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
 from ...node.client.base.errors import ExitCode
@@ -13,7 +14,6 @@ from ..common.output import facts
 from .audit import ONLY_A_CLAIM, batch_rows, brief_rows
 from .data_set_statements import (
     FROM_LINK,
-    NOT_EXACT,
     ONLY_FROM_LINK,
     brief_proof_lines,
     cause_rows,
@@ -25,8 +25,10 @@ from .data_set_statements import (
     label_lines,
     labels_text,
     names_text,
+    not_exact_line,
     proof_age_line,
     proof_lines,
+    unchecked_text,
 )
 from .short_texts import images_text
 
@@ -115,7 +117,11 @@ def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
     proven = found_images_proven_briefly(found.proven) if found.is_proven else None
     lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
     if found.is_proven:
-        lines.append(NOT_EXACT)
+        lines.append(
+            not_exact_line(
+                [name for name in (*found.not_checked, *found.not_compared) if name not in FETCHED_FILES]
+            )
+        )
     only = found.shares[0] if len(found.shares) == 1 else None
     if partial := sum(not share.is_complete for share in found.shares):
         of_several = f"Incomplete: images are missing from {partial:,} of the {len(found.shares):,} batches."
@@ -136,7 +142,9 @@ def _more_batches(found: LooseAudit) -> str:
 
 
 def _result(found: LooseAudit) -> str:
-    is_only_altered = found.failures.keys() <= {"relabelled", "altered"}
+    if found.exit_code is ExitCode.UNVOUCHED and "unproven" in found.failures:
+        return "cannot-tell"
+    is_only_altered = found.failures.keys() <= {"relabelled", "altered", "unproven"}
     return _RESULTS.get(found.exit_code, "altered" if is_only_altered else "failed")
 
 
@@ -144,12 +152,14 @@ def _headline(found: LooseAudit) -> str:
     faults = [
         f"{images_text(len(names))} {'is' if len(names) == 1 else 'are'} {result.replace('-', ' ')}"
         for result, names in found.failures.items()
-        if result != "relabelled"
+        if result not in {"relabelled", "unproven"}
     ]
     if found.labels.problems:
         faults.append("the labels are not the registered ones")
     if found.card.problems:
         faults.append("the card leads to data that was not checked")
+    if unchecked := found.failures.get("unproven"):
+        faults.append(unchecked_text(len(unchecked), found.not_tried))
     if faults:
         return f"in {found.path}, {'; '.join(faults)}"
     claims = dict.fromkeys(part.provenance.claimed_as for share in found.shares for part in share.batch.parts)

@@ -61,7 +61,7 @@ def brief_receipt_lines(
         shown.append(("batch", receipt.batch.hex()))
     lines = [first, *facts(shown)]
     if is_public and receipt.link is not None and is_local_link(receipt.link):
-        lines.append(sentence(_LOCAL_LINK))
+        lines.insert(1, sentence(_LOCAL_LINK))  # scripts take the link from the last line
     return lines
 
 
@@ -102,9 +102,9 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     if receipt.missing:
         yield "missing", ", ".join(receipt.missing)
     if receipt.link is not None:
-        yield "link", receipt.link
         if is_local_link(receipt.link):
             yield "note", _LOCAL_LINK
+        yield "link", receipt.link
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:

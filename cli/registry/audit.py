@@ -124,8 +124,8 @@ def audit(
     Only a folder that has exactly what `fetch` writes is proven as a whole.
 
     Exit codes: 0 verified, 1 not found or missing, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
-    withdrawn or disputed, 8 inconclusive (you have no trust anchor, or the node may not know all
-    registrations).
+    withdrawn or disputed, 8 inconclusive (you have no trust anchor, the node may not know all
+    registrations, or --regenerate could not check an image).
     """
     choice = regenerate_choice(regenerate=regenerate, no_regenerate=no_regenerate)
     policy = regeneration_policy(means, regenerate=exact_choice(choice, exact=exact))

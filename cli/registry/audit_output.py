@@ -15,6 +15,7 @@ from ...node.client.auditing.data_set.results import most_severe_code
 from ..common.output import emit, emit_report, say, say_left_out, show
 from ..errors import ExitCode, UsageError
 from ..output_formatting.bulk_audit_lines import (
+    FOLDER_EXACT,
     RegenerationCounts,
     ResultRow,
     json_line,
@@ -43,7 +44,7 @@ subset_option = click.option(
 exact_option = click.option(
     "--exact",
     is_flag=True,
-    help="Exit with 2 unless the data set is a folder with only what `fetch` writes, and so holds no photograph. "
+    help="Exit with 2 unless the data set is a folder with only what `fetch` writes, and no image is a photograph. "
     "This implies --regenerate.",
 )
 _HELD_IN_MEMORY_BYTES: Final = 2**24
@@ -184,7 +185,7 @@ class AuditOutput(AuditListener):
                 self._held = None
                 lines.seek(0)
                 for line in lines:
-                    show(json.dumps(json.loads(line) | {"exact": is_exact}))
+                    show(json.dumps(json.loads(line) | {FOLDER_EXACT: is_exact}))
 
     def add_single(self, item: Audited) -> None:
         """Write the line of an image that no batch's report will cover."""
@@ -196,12 +197,14 @@ class AuditOutput(AuditListener):
 
     def batch(self, found: BatchAudit) -> None:
         """Print the report on a batch."""
+        from ...media.files.image_finder import SHOWN_MAX
         from ..output_formatting.batch_audit import (
             batch_json,
             batch_lines,
             brief_batch_lines,
             is_plain_success,
         )
+        from ..output_formatting.data_set_statements import names_text
 
         self.release(is_exact=found.is_exact)
         self._exact = found.is_exact and self._exact is not False
@@ -209,9 +212,15 @@ class AuditOutput(AuditListener):
         self._codes.add(found.exit_code)
         if not self._verbose and is_plain_success(found) and (found.is_exact or not self._needs_exact):
             self._report(brief_batch_lines(found, is_offline=self._commands.api is None))
+        else:
+            self._report(batch_lines(found))
+        if found.folder is None or found.is_exact or not found.are_contents_proven:
             return
-        self._report(batch_lines(found))
-        if found.folder is not None and found.are_contents_proven and not found.is_exact:
+        if 0 < len(found.exact_without) <= SHOWN_MAX:
+            self._advise(f"To make the folder exact, delete {names_text(found.exact_without)}")
+        elif found.is_exact_if_unpacked:
+            self._advise("To get an exact folder, unpack the archive into a new folder, and check that.")
+        else:
             self._suggest_fetch(found.batch, found.source, found.folder)
 
     def end_data_set(self, found: DataSetAudit) -> None:
@@ -230,18 +239,23 @@ class AuditOutput(AuditListener):
             self._loose.append(loose_json(found.loose))
             if not (self._verbose or self._needs_exact) and is_plain_success(found.loose):
                 self._report(brief_loose_lines(found.loose, is_offline=self._commands.api is None))
+                shares = found.loose.shares[:1]
             else:
                 self._report(loose_lines(found.loose))
-                for share in found.loose.shares if found.loose.is_proven else ():
-                    self._suggest_fetch(share.batch, share.source, found.path)
+                shares = found.loose.shares
+            for share in shares if found.loose.is_proven else ():
+                self._suggest_fetch(share.batch, share.source, found.path)
         if self.file is not None:
             self.file.settle(f"{found.path}/")
 
     def _suggest_fetch(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> None:
         if (command := self._commands.fetch_exact(batch, source, path)) is not None:
-            # The command is not wrapped, so that it can be copied.
-            for line in ("", "To get an exact folder, which is proven as a whole:", f"    {command}"):
-                (say if self._as_json or self._has_shown_images else show)(line)
+            self._advise("To get an exact folder, which is proven as a whole:", f"    {command}")
+
+    def _advise(self, *lines: str) -> None:
+        """Print a next step. It is not wrapped, so that it can be copied."""
+        for line in lines:
+            (say if self._as_json or self._has_shown_images else show)(line)
 
     def _report(self, lines: list[str]) -> None:
         """Print a report: as a message, if standard output has JSON or a line for each image."""
@@ -260,7 +274,7 @@ class AuditOutput(AuditListener):
         if self._needs_exact or self._batches or self._loose:
             content["exact"] = is_exact
         if self._needs_exact and not is_exact:
-            say("FAILED: --exact accepts only a folder that has what `fetch` writes, and nothing else.")
+            say("NOT EXACT: --exact accepts only a folder that has what `fetch` writes, and nothing else.")
             self._codes.add(ExitCode.FAILED)
         content["exit_code"] = int(most_severe_code((content["exit_code"], *self._codes, *codes)))
         if self._counts.tried:

@@ -24,7 +24,13 @@ from ..common.options import (
 )
 from ..common.output import emit_report
 from ..common.progress import bars
-from ..common.regeneration import regenerate_choice, regenerate_flags
+from ..common.regeneration import (
+    RegenerationOptions,
+    regenerate_choice,
+    regenerate_flags,
+    regeneration_options,
+    regeneration_policy,
+)
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 from ..help_pages import USUAL, SectionedCommand
@@ -53,6 +59,7 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
             "--headers",
             "--verbose",
         ],
+        "Regenerating": ["--generator", "--checkpoint", "--seed", "--device", "--trustmark-models"],
         "Role proofs and detection results": ["--height", "--signer", "--trust"],
     },
     epilog=examples(
@@ -95,6 +102,7 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
 @subset_option
 @exact_option
 @regenerate_flags
+@regeneration_options
 @network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @verbose_option
 @data_dir_option
@@ -116,6 +124,7 @@ def verify(
     more: tuple[Path, ...] = (),
     subset: bool = False,
     exact: bool = False,
+    means: RegenerationOptions | None = None,
 ) -> int:
     """Check a proof file or a signed result offline.
 
@@ -126,7 +135,8 @@ def verify(
     either a checkpoint in the proof or headers of your own.
 
     Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
-    the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor.
+    the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor, or
+    --regenerate could not check an image.
 
     PROOF may also be a signed result from a node's page /detect or from POST /v1/detect; IMAGE is then
     optional. The exit code is about the signature, whatever the answer says: 0 valid and from a signer that
@@ -147,6 +157,7 @@ def verify(
             offline_auditor,
             [] if proof is None else [proof, *more],
             regenerate=choice,
+            policy=means and regeneration_policy(means, regenerate=choice),
             subset=subset,
             network=None if network is None else named,
             headers=headers,

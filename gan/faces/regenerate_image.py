@@ -36,6 +36,10 @@ MICRO_BATCHES_KEPT: Final = 4
 """Enough for two ways of computing, while threads are on both sides of a micro-batch's end."""
 ROUNDING_LEVELS: Final = 1
 """The largest difference of a value, in levels of 255, that is put down to another device's rounding."""
+WATERMARKED_ROUNDING_LEVELS: Final = 2
+"""Embedding a watermark rounds a second time."""
+WATERMARK_MEAN_LEVELS: Final = 4
+"""An invisible watermark changes the values by less than this on average. Another face differs by tens of levels."""
 
 
 class OtherModelError(ConfigError):
@@ -67,11 +71,14 @@ class Regeneration:
     """The kind of device and the version of the library that came closest."""
     is_exact_everywhere: bool = False
     """Whether the generator is the built-in one whose pixels do not depend on the machine."""
+    may_have_trustmark: bool = False
+    """Whether a TrustMark, whose models are not at hand, could explain the difference. No stage records one."""
+    tolerance_levels: int = ROUNDING_LEVELS
 
     @property
     def is_within_rounding(self) -> bool:
         """Whether the pixels are the same, or differ only as another device's rounding makes them."""
-        return self.difference_levels is not None and self.difference_levels <= ROUNDING_LEVELS
+        return self.difference_levels is not None and self.difference_levels <= self.tolerance_levels
 
 
 def regenerate(
@@ -136,10 +143,28 @@ class ImageRegenerator:
                 if pixels is not None and pixels.shape == found.shape:
                     levels = int(np.abs(pixels.astype(np.int16) - found).max())
                 inexact.append(
-                    Regeneration(is_exact=False, difference_levels=levels, computed_by=renderer.facts)
+                    Regeneration(
+                        is_exact=False,
+                        difference_levels=levels,
+                        computed_by=renderer.facts,
+                        tolerance_levels=ROUNDING_LEVELS if found is plain else WATERMARKED_ROUNDING_LEVELS,
+                    )
                 )
         closest = min(inexact, key=lambda result: result.difference_levels or 0)
-        return replace(closest, is_exact_everywhere=image.model == PORTRAITS_SHA256)
+        return replace(
+            closest,
+            is_exact_everywhere=image.model == PORTRAITS_SHA256,
+            may_have_trustmark=pixels is not None and self._may_have_trustmark(pixels, plain),
+        )
+
+    def _may_have_trustmark(self, pixels: Pixels, plain: Pixels) -> bool:
+        if (
+            pixels.shape != plain.shape
+            or min(plain.shape[:2]) < LEAST_SIDE
+            or self._trustmarks.open() is not None
+        ):
+            return False
+        return bool(np.abs(pixels.astype(np.int16) - plain).mean() < WATERMARK_MEAN_LEVELS)
 
     def _render(self, renderer: Renderer, index: int) -> Pixels:
         if (

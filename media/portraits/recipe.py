@@ -68,7 +68,10 @@ def portrait_recipe(provenance: Provenance, seed: bytes | None) -> PortraitRecip
     """
     check_generated(provenance)
     if not names_portraits(provenance):
-        raise CannotRegenerate("the model is not the built-in `portraits`")
+        raise CannotRegenerate(
+            "the model is not the built-in `portraits`",
+            hint="give its file to `facechain audit` or `facechain verify` as --generator",
+        )
     return _recipe(checked_seed(provenance, seed), generation_details(provenance))
 
 
@@ -98,7 +101,10 @@ def published_recipe(batch: Statement, find: Callable[[bytes], Statement | None]
 
 def _recipe(seed: bytes, details: Mapping[str, str]) -> PortraitRecipe:
     if "sampling" not in details:
-        raise CannotRegenerate("the evidence does not show the options with which the batch was generated")
+        raise CannotRegenerate(
+            "the evidence does not show the options with which the batch was generated",
+            hint="ask another node",
+        )
     try:
         return PortraitRecipe(seed=seed, options=PortraitOptions.from_details(details))
     except ConfigError as error:

@@ -90,7 +90,7 @@ async def test_visitor_downloads_the_zip_checks_an_image_and_proves_the_folder(
     words = shlex.split(command)[1:]
     assert words == ["verify", "FOLDER", "--regenerate", "--trust-network", link]
     assert await asyncio.to_thread(run, [*words, "--exact"]) == 0
-    assert "Proven: the data set holds no photograph." in " ".join(capsys.readouterr().out.split())
+    assert "Proven: no image in this folder is a photograph." in " ".join(capsys.readouterr().out.split())
 
 
 async def test_browser_reports_a_download_that_the_node_cuts_short(browser, link, monkeypatch):

@@ -135,7 +135,7 @@ def test_zip_equals_the_fetched_folder_and_its_card_proves_it(node, held, monkey
     for command in ("verify", "audit"):
         (line,) = (line for line in lines if line.startswith(f"    facechain {command} "))
         assert run([*shlex.split(line)[1:], "--exact"]) == 0
-        assert "the data set holds no photograph" in " ".join(capsys.readouterr().out.split())
+        assert "no image in this folder is a photograph" in " ".join(capsys.readouterr().out.split())
 
 
 def test_zip_of_other_images_before_a_checkpoint_equals_the_fetched_folder(node):

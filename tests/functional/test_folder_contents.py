@@ -95,7 +95,7 @@ def test_image_with_further_data_is_not_proven(verify, what):
     FURTHER[what](FACES)
     text = verify()
     assert f"Not proven: {FIRST} also holds" in text
-    assert "no photograph" not in text
+    assert "is a photograph" not in text
 
 
 @pytest.mark.parametrize("what", HARMLESS)
@@ -103,14 +103,16 @@ def test_harmless_change_is_proven_but_not_exact(verify, what):
     HARMLESS[what](FACES)
     text = verify()
     assert "Proven: for the 2 images that were found" in text
-    assert ("Not checked" in text, "Caution" in text, "no photograph" in text) == (False, False, False)
+    assert ("Not checked" in text, "Caution" in text, "is a photograph" in text) == (False, False, False)
 
 
 def test_fetched_folder_is_exact(verify):
-    assert "Proven: the data set holds no photograph." in verify()
-    assert [json.loads(line)["exact"] for line in verify("--json", "--exact").splitlines()] == [True] * 2
+    assert "Proven: no image in this folder is a photograph." in verify()
+    assert [json.loads(line)["folder_exact"] for line in verify("--json", "--exact").splitlines()] == [
+        True
+    ] * 2
     edit("README.md", b"# 2 images", b"# Our 2 images")(FACES)
-    assert [json.loads(line)["exact"] for line in verify("--json").splitlines()] == [False] * 2
+    assert [json.loads(line)["folder_exact"] for line in verify("--json").splitlines()] == [False] * 2
     assert "Not exact: `fetch` writes other contents into README.md." in " ".join(
         verify("--exact", code=2).split()
     )
@@ -340,7 +342,7 @@ def test_failed_audit_saves_no_proof(node, capsys, tmp_path, monkeypatch):
     batch = register(node, Path("batch"), 2, instead={1: photograph()})
     for subject in (str(batch.files[1]), "batch", batch.group.hex()):
         assert run(["audit", subject, "--proof", "saved"]) == 2
-        assert "saved: not written, the audit failed" in capsys.readouterr().err
+        assert "saved: not written, the audit did not pass" in capsys.readouterr().err
     assert not Path("saved").exists()
 
 

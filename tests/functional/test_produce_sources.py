@@ -251,8 +251,8 @@ def test_rounding_of_one_level_passes_an_audit_of_the_file_but_no_attestation(ca
     assert (found["regenerated"], found["exact"]) == (True, False)
     assert run(["audit", image, "--regenerate", *means]) == 0
     assert "no value differs by more than one level" in report(capsys)
-    assert run(["audit", found["hash"], "--regenerate", *means]) == 2
-    assert "proves no fraud" in report(capsys)
+    assert run(["audit", found["hash"], "--regenerate", *means]) == 0
+    assert "except for rounding" in report(capsys)
     code, said = failure(capsys, "attest", image, "--key", "carol", *means)
     assert code == 2
     assert "except for rounding" in said

@@ -43,7 +43,7 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     produce = "produce --generator portraits --count 12 --title People --key sam --wait 1"
     link = re.findall(r"http\S+", answer(produce, 10, "PUBLISHED: 12 images", AUTHOR, TERMS, "People"))[0]
     answer("submit --batch people --key sam", 10, "PUBLISHED: 12 images", AUTHOR, TERMS, link)
-    answer("audit people", 10, "VERIFIED", AUTHOR, TERMS, "Proven", "Not checked: clustering/", "Not exact")
+    answer("audit people", 12, "VERIFIED", AUTHOR, TERMS, "Proven", "Not checked: clustering/", "Not exact")
     image = output(capsys, "audit", "people/images/00000003.png")
     for subject in ("people/images/00000003.png", image["hash"], image["claims"][0]["story"]["batch"]):
         answer(f"audit {subject} --proof saved.fcproof", 10, "VERIFIED", AUTHOR, TERMS, "Proven")
@@ -60,14 +60,14 @@ def test_portraits_from_produce_to_verify(answer, capsys, monkeypatch, tmp_path)
     answer(f"fetch {link} --out some --count 2", 6, "FETCHED: 2 of 12", AUTHOR, TERMS)
     answer(f"audit {link}", 10, "VERIFIED", AUTHOR, TERMS, "only from the link", "files were not compared")
     for command in ("audit", "verify"):
-        answer(f"{command} all --regenerate", 10, "VERIFIED", AUTHOR, TERMS, "holds no photograph")
+        answer(f"{command} all --regenerate", 10, "VERIFIED", AUTHOR, TERMS, "no image in this folder")
         answer(f"{command} some --subset", 10, "VERIFIED: 2 from a batch of 12", AUTHOR, TERMS)
     Path("all/notes.txt").write_text("my notes")
-    answer("verify all --regenerate", 10, "VERIFIED", "Not compared: ", *AS_OF)
+    answer("verify all --regenerate", 12, "VERIFIED", "Not compared: ", *AS_OF)
     Path("plain/00000000.png").rename("plain/notes.bin")
     Path("plain/notes.bin").write_bytes(bytes(range(256)))
     uncovered = ("Not checked: notes.bin", "Not exact", "Incomplete", *AS_OF)
-    answer("verify plain all/batch.fcproof --subset --regenerate", 10, "VERIFIED", AUTHOR, TERMS, *uncovered)
+    answer("verify plain all/batch.fcproof --subset --regenerate", 12, "VERIFIED", AUTHOR, TERMS, *uncovered)
     assert run(["audit", "all", "--verbose", *network]) == 0
     assert "training data" in capsys.readouterr().out
 

@@ -54,8 +54,8 @@ def put(node, payload, header=None, *, key=SUBMITTER):
     return ids[0]
 
 
-def checkpoint(node):
-    height = len(node.node.chain.tree.active) - 1
+def checkpoint(node, height=None):
+    height = height or len(node.node.chain.tree.active) - 1
     put(node, Checkpoint(height=height, block_hash=node.block_hash(height)), key=ADMIN)
 
 

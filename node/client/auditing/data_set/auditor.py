@@ -259,11 +259,15 @@ def offline_auditor(
     headers: Path | None,
     data_dir: Path | None,
     listener: AuditListener,
+    policy: RegenerationPolicy | None = None,
 ) -> Auditor:
-    """Return the auditor of `verify`, which asks no node. The arguments are those of `verify_data_set`."""
+    """Return the auditor of `verify`, which asks no node. The arguments are those of `verify_data_set`.
+
+    A `policy` takes the place of `regenerate`, and can run other generators than `portraits`.
+    """
     return Auditor(
         trust=NodeAndNetwork.offline(network, data_dir),
-        policy=RegenerationPolicy(regenerate=regenerate),
+        policy=policy or RegenerationPolicy(regenerate=regenerate),
         subset=subset,
         spares_plain_folders=False,
         proofs=proofs,

@@ -28,7 +28,7 @@ from ..image.regeneration_result import overruled
 from ..image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
 from .batch_proofs import ProofReader
 from .claimed_batch import is_misnamed
-from .exact_folder import why_not_exact
+from .exact_folder import with_exactness
 from .file_matching import BatchMatcher, Match, Stray, moved
 from .image_stream import from_thread, with_audits
 from .member_audit import is_proven_gone, member_audit, own_claim
@@ -141,9 +141,7 @@ class _BatchCheck:
             is_misnamed=is_misnamed(contents, self._batch),
         )
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)
-        reason = why_not_exact(found, contents, self._not_bare, proofs)
-        others = () if reason is None else contents.uncompared_files(labels.tables, not_checked)
-        return replace(found, why_not_exact=reason, not_compared=others)
+        return with_exactness(found, contents, self._not_bare, proofs)
 
     def _present(self) -> Iterator[_Job]:
         # Drawn from the files that are there, or an author could thin the sample out with withdrawn records.
@@ -225,6 +223,7 @@ class _BatchCheck:
             image,
             has_pixels=image is None or image.pixel_hash == record.pixel_hash,
             is_drawn=job.is_drawn,
+            read=None if job.match is None else job.match.read,
         )
         return self._conclude(name, job.match, audit, reproduction)
 

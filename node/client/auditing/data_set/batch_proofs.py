@@ -213,7 +213,7 @@ async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -
     }
     if unseen := problems & {ImageProblem.NOT_REPRODUCED, ImageProblem.INVALID, ImageProblem.UNPROVEN}:
         raise NoProof(
-            f"the audit failed, and a proof file cannot show that images are {' or '.join(sorted(unseen))}"
+            f"the audit did not pass, and a proof file cannot show that images are {' or '.join(sorted(unseen))}"
         )
     if not all(audit.is_list_true for audit in audits):
         raise NoProof(

@@ -7,20 +7,19 @@ writer, and rests on no knowledge of what other programs read.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
 from .....consensus.audit.combine_registrations import Result
+from .....consensus.audit.extract_provenance import MEASUREMENTS
+from .....consensus.enums_and_permissions import Kind
+from .....consensus.payloads import Stage
 from .....media.dataset.fetched_texts import WRITERS, fetched_texts
-from .....media.dataset.layout import (
-    CARD_FILE,
-    CROISSANT_FILE,
-    IMAGES,
-    METADATA_FILE,
-    PROOF_FILE,
-    REGISTRATION_FILE,
-)
+from .....media.dataset.layout import FETCHED_FILES, IMAGES, PRODUCED_FILES, PROOF_FILE, PUBLISHED_LABELS_FILE
 from .....media.errors import FileRejected
+from .....media.files.file_names import is_litter
 from .....media.files.image_finder import join_names
 from ...base.errors import ClientError
 from .claimed_batch import named_in
@@ -29,27 +28,59 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from .....consensus.audit.batch_evidence import RegisteredBatch
+    from .....consensus.statement import Statement
     from .....media.dataset.reader import Contents
     from .batch_proofs import ProofReader
     from .results import BatchAudit
 
-_FILES: Final = frozenset({METADATA_FILE, CARD_FILE, CROISSANT_FILE, REGISTRATION_FILE, PROOF_FILE})
+
+def with_exactness(
+    found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
+) -> BatchAudit:
+    """Add to the audit of a batch folder whether it is exact and, if not, what would make it so. This blocks.
+
+    A folder is exact if it has the entries that `fetch` writes and no others, and if `_why_other_contents` finds nothing.
+    """
+    by_entries, by_contents = why_other_entries(folder), _why_other_contents(found, folder, not_bare, proofs)
+    if by_entries is None and by_contents is None:
+        return replace(found, why_not_exact=None)
+    tables = () if found.labels is None else found.labels.tables
+    not_compared = folder.uncompared_files(tables, found.not_checked)
+    own = {*FETCHED_FILES, PUBLISHED_LABELS_FILE}
+    if folder.location is not None and folder.location.is_produced:
+        own |= PRODUCED_FILES
+    added = sorted(
+        {*found.not_checked, *not_compared, *tables}.difference(own), key=lambda name: (is_litter(name), name)
+    )
+    found = replace(
+        found,
+        why_not_exact=by_entries or by_contents,
+        not_compared=tuple(sorted(not_compared, key=own.__contains__)),
+        added=tuple(added),
+    )
+    if by_contents is not None:
+        return found
+    if folder.is_whole_folder and all(map(is_litter, others := _other_entries(folder.path))):
+        return replace(found, exact_without=tuple(others))
+    return replace(found, is_exact_if_unpacked=not added and not folder.path.is_dir())
 
 
-def why_not_exact(
+def _why_other_contents(
     found: BatchAudit, folder: Contents, not_bare: list[str], proofs: ProofReader
 ) -> str | None:
-    """Return the first reason why an audited batch folder is not exact, or None if it is exact. This blocks.
+    """Return the first reason why files are not those that `fetch` writes. Litter such as `.DS_Store` is passed over.
 
-    1. The folder has the files that `fetch` writes, and no other entry.
+    1. The audit has checked every file.
     2. Every image is proven, has its labels, and is in its place.
     3. Every image is a PNG file with nothing but pixels. `not_bare` names the others.
     4. The folder's proof file is valid, is that of the audited batch, and holds nothing else.
     5. The writer gives the folder's texts for that proof.
     """
-    # 1. The entries.
-    if (reason := why_other_entries(folder)) is not None:
-        return reason
+    # 1. The files.
+    if missing := sorted(FETCHED_FILES - folder.names.keys()):
+        return f"it lacks {join_names(missing)}"
+    if unchecked := [name for name in found.not_checked if not is_litter(name)]:
+        return f"these files were not checked: {join_names(unchecked)}"
     # 2. The images.
     if not found.are_contents_proven:
         return "not every image is proven"
@@ -58,6 +89,10 @@ def why_not_exact(
     # 3. Their files.
     if not_bare:
         return f"these files hold more than the pixels of a PNG, such as Content Credentials: {join_names(not_bare)}"
+    return _why_other_proof_or_texts(found, folder, proofs)
+
+
+def _why_other_proof_or_texts(found: BatchAudit, folder: Contents, proofs: ProofReader) -> str | None:
     # 4. The proof file.
     try:
         proven = proofs.read_one(data := folder.read(PROOF_FILE, MAX_BATCH_PROOF_BYTES))
@@ -67,6 +102,8 @@ def why_not_exact(
         return f"{PROOF_FILE} is the proof of another batch"
     if proven.evidence.encode() != data:
         return f"{PROOF_FILE} holds more than the proof"
+    if proven.result is Result.UNVOUCHED and not _is_confirmed_by(proven, found.batch):
+        return f"{PROOF_FILE} leads to no trust anchor, and has statements that the trusted chain does not confirm"
     # 5. The texts. A proof that leads to no trust anchor could give the author any name.
     return _why_other_texts(folder, found.batch if proven.result is Result.UNVOUCHED else proven)
 
@@ -76,22 +113,57 @@ def why_other_entries(folder: Contents) -> str | None:
     if not folder.is_whole_folder:
         return "only a folder that is audited by itself can be exact"
     try:
-        top, images = _entries(folder.path), _entries(folder.path / IMAGES)
+        others = _other_entries(folder.path)
     except OSError:
         return f"it has no folder {IMAGES}"
-    others = [name for name, kind in top.items() if kind != _kind_at_top(name)]
-    others += [
-        f"{IMAGES}/{name}" for name, kind in images.items() if kind != "file" or not name.endswith(".png")
-    ]
     if others:
-        return f"it has other files, folders or links: {join_names(sorted(others))}"
-    if missing := sorted(_FILES - top.keys()):
+        return f"it has other files, folders or links: {join_names(others)}"
+    if missing := sorted(FETCHED_FILES - folder.names.keys()):
         return f"it lacks {join_names(missing)}"
     return None
 
 
+def _other_entries(folder: Path) -> list[str]:
+    top, images = _entries(folder), _entries(folder / IMAGES)
+    others = [name for name, kind in top.items() if kind != _kind_at_top(name)]
+    for name, kind in images.items():
+        if kind != "file" or not name.endswith(".png") or is_litter(name):
+            others.append(f"{IMAGES}/{name}")
+    return sorted(others)
+
+
+def _is_confirmed_by(unvouched: RegisteredBatch, trusted: RegisteredBatch) -> bool:
+    """Return whether a trusted proof confirms the statements of another, whose chain anybody could have made up.
+
+    A proof has only some of a key's reports and attestations. So a statement also counts if the trusted proof has a later
+    one of the same kind and key: the key's earlier sequence numbers are then on the chain, and only it can sign them.
+    """
+    known = {statement.id: statement for statement in _statements(trusted)}
+    for statement in _statements(unvouched):
+        if statement.id not in known and not any(_gave_way(statement, later) for later in known.values()):
+            return False
+    return True
+
+
+def _gave_way(statement: Statement, later: Statement) -> bool:
+    if (statement.author, statement.kind) != (later.author, later.kind):
+        return False
+    if statement.header.sequence >= later.header.sequence:
+        return False
+    if statement.kind is not Kind.STAGE:
+        return True
+    stage_type = Stage.decode(statement.payload).stage_type
+    return stage_type in MEASUREMENTS and stage_type == Stage.decode(later.payload).stage_type
+
+
+def _statements(batch: RegisteredBatch) -> Iterator[Statement]:
+    for part in batch.evidence.parts:
+        yield from (proof.statement for proof in part.evidence.statements)
+        yield from part.evidence.later
+
+
 def _kind_at_top(name: str) -> str | None:
-    return "folder" if name == IMAGES else "file" if name in _FILES else None
+    return "folder" if name == IMAGES else "file" if name in FETCHED_FILES else None
 
 
 def _entries(folder: Path) -> dict[str, str]:
@@ -115,12 +187,17 @@ def _why_other_texts(folder: Contents, batch: RegisteredBatch) -> str | None:
         return "release 0.7.0 or an earlier one fetched it"
     if named.writer not in WRITERS:
         return "another release fetched it, whose files this one does not know"
-    files = {name.removeprefix(f"{IMAGES}/") for name in folder.names.keys() - _FILES}
+    files = {
+        name.removeprefix(f"{IMAGES}/") for name in folder.names.keys() - FETCHED_FILES if not is_litter(name)
+    }
     names = {member.stem: f"{member.stem}.png" for member in batch.images() if f"{member.stem}.png" in files}
     if others := sorted(files - set(names.values())):
         return f"it has other files in {IMAGES}: {join_names(others)}"
-    expected = fetched_texts(batch, names, named.link, writer=named.writer).files
-    changed = [name for name, data in expected.items() if not _has_bytes(folder, name, data)]
+    texts = fetched_texts(batch, names, named.link, writer=named.writer)
+    changed = [name for name, data in texts.files.items() if not _has_bytes(folder, name, data)]
+    for older in texts.under_other_pythons if changed else ():
+        if all(_has_bytes(folder, name, data) for name, data in {**texts.files, **older}.items()):
+            return None
     return f"`fetch` writes other contents into {join_names(changed)}" if changed else None
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -56,6 +56,7 @@ class Match:
     is_in_place: bool
     changed: str
     """How its labels differ from the registered ones, or ""."""
+    read: Callable[[], bytes] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,7 +152,12 @@ class BatchMatcher:
         if member.stem not in self.found:
             self.found.add(member.stem)
             return Match(
-                member=member, name=entry.name, image=image, is_in_place=is_in_place, changed=changed
+                member=member,
+                name=entry.name,
+                image=image,
+                is_in_place=is_in_place,
+                changed=changed,
+                read=entry.read,
             )
         if image.further_data is not None:
             self.further_data[entry.name] = image.further_data

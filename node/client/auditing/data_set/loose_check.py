@@ -176,7 +176,7 @@ class LooseCheck:
         entry, item = pair
         if item.audit is None or item.problem is not None:
             return pair
-        audit = await regenerator.check_audit(item.audit)
+        audit = await regenerator.check_audit(item.audit, entry.read)
         deciding = None if audit.judgement is None else audit.judgement.deciding
         if audit.result is not Result.VERIFIED or audit.judgement is None or deciding is None:
             return entry, replace(item, audit=audit)
@@ -213,7 +213,7 @@ class LooseCheck:
             ):
                 part = await regenerator.open_part(story)
                 found = await regenerator.check_record(
-                    part, story.record, None, has_pixels=True, is_drawn=True
+                    part, story.record, None, has_pixels=True, is_drawn=True, read=entry.read
                 )
                 if found.regenerated is not False:
                     best, best_fit = story, fit

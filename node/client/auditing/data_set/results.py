@@ -114,10 +114,15 @@ class BatchAudit:
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
+    added: tuple[str, ...] = ()
+    """The files beside the images that facechain did not write."""
+    exact_without: tuple[str, ...] = ()
+    """What a system has left in the folder, such as `.DS_Store`, if deleting that makes the folder exact."""
+    is_exact_if_unpacked: bool = False
 
     @property
     def is_exact(self) -> bool:
-        """Whether the folder holds only what `fetch` writes, and every image is proven. It then holds no photograph."""
+        """Whether the folder holds only what `fetch` writes, and every image is proven to be no photograph."""
         return self.why_not_exact is None
 
     @property
@@ -274,7 +279,7 @@ class DataSetAudit:
 
     @property
     def is_exact(self) -> bool:
-        """Whether the data set is one folder that holds only what `fetch` writes, and so no photograph."""
+        """Whether the data set is one folder that holds only what `fetch` writes, with only proven images."""
         return self.loose is None and len(self.batches) == 1 and self.batches[0].is_exact
 
     @property

@@ -56,14 +56,14 @@ class ImageProblem(StrEnum):
     FOREIGN = "foreign"
     """The file is no image of this batch, even if it is registered elsewhere. In `images/`, any unknown file is."""
     UNREADABLE = "unreadable"
-    UNPROVEN = "unproven"
-    """Generating it again was required, and could not be tried."""
     MISPLACED = "misplaced"
     """The file has an image of the batch under another name, or in another folder."""
     RELABELLED = "relabelled"
     WITHDRAWN = "withdrawn"
     DISPUTED = "disputed"
     UNVOUCHED = "unvouched"
+    UNPROVEN = "unproven"
+    """Generating it again was required, and it could not be checked."""
     MISSING = "missing"
 
     @property
@@ -75,6 +75,7 @@ class ImageProblem(StrEnum):
             ImageProblem.WITHDRAWN: Result.WITHDRAWN,
             ImageProblem.DISPUTED: Result.DISPUTED,
             ImageProblem.UNVOUCHED: Result.UNVOUCHED,
+            ImageProblem.UNPROVEN: Result.CANNOT_TELL,
             ImageProblem.MISSING: Result.NOT_FOUND,
         }.get(self, Result.FAILED)
 
@@ -103,7 +104,7 @@ class Audited:
     def exit_code(self) -> ExitCode:
         """The exit code that `facechain audit` would return for this input alone."""
         if self.audit is not None:
-            return ExitCode.FAILED if self.is_unproven else self.audit.result.exit_code
+            return ExitCode.UNVOUCHED if self.is_unproven else self.audit.result.exit_code
         return ExitCode.FAILED if self.error is None else self.error.exit_code
 
 

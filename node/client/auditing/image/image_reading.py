@@ -23,6 +23,8 @@ def open_image(path: Path) -> AuditedImage:
 
 def registered_pixels(image: AuditedImage | None, pixel_hash: bytes) -> Pixels | None:
     """Decode an audited file again, since an audit keeps only hashes. Return None unless it has this pixel hash."""
+    if image is not None and image.pixels is not None:
+        return image.pixels if image.pixel_hash == pixel_hash else None
     try:
         again = open_image(Path(image.path)) if image is not None and Path(image.path).is_file() else None
     except (OSError, UsageError):

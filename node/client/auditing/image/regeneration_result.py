@@ -1,4 +1,9 @@
-"""The result of generating an audited image again, and what it means for an audit and for a detection."""
+"""The result of generating an audited image again, and what it means for an audit and for a detection.
+
+There are three outcomes: the image matches, it differs, or it could not be checked. `outcome_of` decides between them
+once an image was generated. Only a difference fails an audit. A forger can bring about the third outcome, so that never
+passes either if the caller required a check.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +27,7 @@ class Reproduction:
     """What came of generating an image again on this machine."""
 
     regenerated: bool | None
-    """Whether the registered model and seed give the audited pixels. None if that was not tried."""
+    """Whether the registered model and seed give the audited pixels. None if that could not be checked."""
     text: str
     """What was found, or why nothing was tried, in words for the user."""
     is_proven: bool = False
@@ -31,7 +36,7 @@ class Reproduction:
     difference_levels: int | None = None
     """The largest difference of any value, in levels of 255, if it is known."""
     error: ClientError | None = None
-    """Why it could not be tried, if the caller required it."""
+    """Why it could not be checked, if the caller required it."""
     refuted_authors: tuple[str, ...] = ()
     """The authors of other registrations of the image, whose model does not give it."""
     further_data: str | None = None
@@ -85,6 +90,21 @@ class Reproduction:
 
     def _caution(self) -> str:
         return f"{', '.join(self.refuted_authors)} registered it with a model and seed that do not give it"
+
+
+def outcome_of(*, difference_levels: int | None, tolerance_levels: int, is_comparable: bool) -> bool | None:
+    """Return `Reproduction.regenerated` for an image that was generated again.
+
+    Args:
+        difference_levels: 0 for the registered hash. None if the hash differs and no difference could be measured.
+        tolerance_levels: how far machines can round differently with this generator.
+        is_comparable: whether the registered pixels were at hand, with all that is needed to make them.
+    """
+    if difference_levels is not None and difference_levels <= tolerance_levels:
+        return True
+    if tolerance_levels and not is_comparable:
+        return None
+    return False
 
 
 def not_tried(why: str) -> Reproduction:

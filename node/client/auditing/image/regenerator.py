@@ -17,15 +17,16 @@ import secrets
 from collections import Counter, deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from concurrent.futures import Executor, ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
+from .....consensus.audit.model_terms import has_declared_origin
 from .....consensus.base.errors import DecodeError
 from .....consensus.base.hashing import sha256
-from .....media.errors import ExplainedError
+from .....media.errors import ExplainedError, FileRejected
 from .....media.portraits.recipe import (
     CannotRegenerate,
     PortraitRecipe,
@@ -35,10 +36,10 @@ from .....media.portraits.recipe import (
     portrait_recipe,
 )
 from .....media.system.resources import usable_cores
-from ...base.errors import CheckFailedError, ClientError, RefusedError, UsageError
-from .image_reading import registered_pixels
+from ...base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
+from .image_reading import read_image, registered_pixels
 from .published_seed import published_seed
-from .regeneration_result import PROVEN, Reproduction, not_tried
+from .regeneration_result import PROVEN, Reproduction, not_tried, outcome_of
 
 if TYPE_CHECKING:
     from .....consensus.audit.extract_provenance import Provenance
@@ -64,6 +65,9 @@ NOT_SAMPLED: Final = not_tried("outside the random sample of its batch; --regene
 
 Compare: TypeAlias = "Callable[[Record, AuditedImage | None], Reproduction]"
 """A blocking function that generates one image of a batch, and compares it with its record's pixel hash."""
+
+ReadFile: TypeAlias = "Callable[[], bytes] | None"
+"""Reads an audited file again, also from an archive or a table, since an audit keeps only its hashes."""
 
 OpenedPart: TypeAlias = "PortraitRecipe | Compare | Reproduction"
 """How to generate the images of a batch's part, or else their result, which says why they are not generated."""
@@ -104,19 +108,29 @@ class Regenerator:
         """Run a blocking function in one of the threads, of which each core has one."""
         return await asyncio.get_running_loop().run_in_executor(self._pool, work)
 
-    async def check_audit(self, audit: Audit) -> Audit:
+    async def check_audit(self, audit: Audit, read: ReadFile = None) -> Audit:
         """Return an audit with the result of generating its image again."""
         if audit.judgement is None:
             return audit
         is_copy = audit.lookup is not None and audit.lookup.match is not None
         return audit.with_reproduction(
             await self.check(
-                audit.judgement, is_copy=is_copy, is_file=audit.image is not None, image=audit.image
+                audit.judgement,
+                is_copy=is_copy,
+                is_file=audit.image is not None,
+                image=audit.image,
+                read=read,
             )
         )
 
     async def check(
-        self, judgement: Judgement, *, is_copy: bool, is_file: bool, image: AuditedImage | None = None
+        self,
+        judgement: Judgement,
+        *,
+        is_copy: bool,
+        is_file: bool,
+        image: AuditedImage | None = None,
+        read: ReadFile = None,
     ) -> Reproduction:
         """Try the registrations of an image until one gives it.
 
@@ -139,6 +153,7 @@ class Regenerator:
                 image,
                 has_pixels=has_pixels,
                 is_drawn=any(is_drawn),
+                read=read,
             )
             tried.append((claim, story.author, found))
             if found.regenerated:
@@ -165,6 +180,7 @@ class Regenerator:
         *,
         has_pixels: bool | None,
         is_drawn: bool,
+        read: ReadFile = None,
     ) -> Reproduction:
         """Generate the image of one record. `part` comes from `open_part`.
 
@@ -176,7 +192,7 @@ class Regenerator:
             if not (is_drawn or self._policy.regenerate):
                 return NOT_SAMPLED
             try:
-                found = await self._compare(part, record, image)
+                found = await self._compare(part, record, image, read)
                 if not found.regenerated or has_pixels:
                     return found.of_file_with(None if image is None else image.further_data)
                 file = await self._registered_file(part, record)
@@ -189,20 +205,35 @@ class Regenerator:
         )
 
     async def _compare(
-        self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None
+        self, part: PortraitRecipe | Compare, record: Record, image: AuditedImage | None, read: ReadFile
     ) -> Reproduction:
         if not isinstance(part, PortraitRecipe):
-            return await self._compute(partial(part, record, image))
+            return await self._compare_with_tolerance(part, record, image, read)
         if self._group is None or (place := self._group.join(part, record, image)) is None:
             self._group, place = _PortraitGroup(self._pool, part, record, image), 0
         return (await asyncio.shield(self._group.results))[place]
 
+    async def _compare_with_tolerance(
+        self, compare: Compare, record: Record, image: AuditedImage | None, read: ReadFile
+    ) -> Reproduction:
+        """Compare with the audited pixels, or else with the node's. Raise ClientError if that decides nothing."""
+        found = await self._compute(lambda: compare(record, _decoded(read) or image))
+        if found.regenerated is None:
+            async with self._downloading:
+                if (data := await self._download(record)) is not None:
+                    found = await self._compute(lambda: compare(record, _decoded(lambda: data) or image))
+        if found.regenerated is None:
+            raise found.error or CheckFailedError(found.text)
+        return found
+
+    async def _download(self, record: Record) -> bytes | None:
+        with suppress(ClientError):
+            return None if self._client is None else await self._client.image_object(record.file_hash)
+        return None
+
     async def _registered_file(self, part: OpenedPart, record: Record) -> AuditedImage | None:
         async with self._downloading:  # files can be large, so one is held at a time
-            try:
-                data = None if self._client is None else await self._client.image_object(record.file_hash)
-            except ClientError:
-                data = None
+            data = await self._download(record)
             if data is None and isinstance(part, PortraitRecipe):
                 data = await self._compute(partial(_portrait_file, part, record))
             if data is None or sha256(data) != record.file_hash:
@@ -222,7 +253,15 @@ class Regenerator:
         try:
             check_generated(provenance)
         except CannotRegenerate as error:
-            return self._cannot(CheckFailedError(error.message))
+            advice = (
+                "leave out --regenerate to check only its registration" if self._policy.regenerate else None
+            )
+            found = self._cannot(CheckFailedError(error.message, advice=advice))
+            if found.error is not None and has_declared_origin(provenance):
+                found.error.exit_code = (
+                    ExitCode.FAILED
+                )  # scripts get this for a single image since release 0.5.0
+            return found
         if not (names_portraits(provenance) or self._policy.regenerate):
             return not_tried(
                 "its generator is not the built-in `portraits`, and is run only with --regenerate"
@@ -259,10 +298,11 @@ class Regenerator:
             ) from error
 
     def _cannot(self, cause: ClientError | ExplainedError) -> Reproduction:
+        """Return the result for an image that could not be checked. Its error never has the exit code of a forgery."""
         error = (
             cause if isinstance(cause, ClientError) else UsageError(cause.message, advice=cause.hint or None)
         )
-        error.exit_code = cause.exit_code
+        error.exit_code = ExitCode.UNVOUCHED if cause.exit_code == ExitCode.FAILED else cause.exit_code
         return Reproduction(
             regenerated=None, text=str(error), error=error if self._policy.regenerate else None
         )
@@ -362,10 +402,16 @@ def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) 
     if given is not None and (given.width, given.height) == (made.width, made.height):
         levels = int(abs(given.to_array().astype(int) - made.to_array()).max()) or None
     return Reproduction(
-        regenerated=False,
+        regenerated=outcome_of(difference_levels=levels, tolerance_levels=0, is_comparable=given is not None),
         text="the registered seed gives other pixels, and this generator gives the same pixels on every machine",
         difference_levels=levels,
     )
+
+
+def _decoded(read: ReadFile) -> AuditedImage | None:
+    with suppress(ClientError, FileRejected, OSError):
+        return None if read is None else read_image(read(), "")
+    return None
 
 
 def _portrait_file(recipe: PortraitRecipe, record: Record) -> bytes:
