@@ -8,7 +8,7 @@ each new file and folder with an audit event just before the system call, also f
 file system user at such an event, and sets it back at the thread's next event. This decides only who owns
 a file. It does not protect root from links that the user makes while the command runs.
 
-Other processes are not covered. Nor are C libraries other than SQLite, whose callers use `expect_new_files`.
+Other processes are not covered. Nor are C libraries other than SQLite, whose callers use `creating_files`.
 On other systems than Linux, this module has no effect.
 """
 
@@ -47,6 +47,7 @@ class _Owner:
 
 class _Thread(threading.local):
     is_switched = False
+    ignores_events = False
 
 
 _owners: Final[list[_Owner]] = []
@@ -72,8 +73,25 @@ def creator_uid(folder: str) -> int:
     return effective_uid() if owner is None else owner.uid
 
 
-def expect_new_files(folder: Path | str, *names: str) -> None:
-    """Announce that this thread's next call opens the entries `names` of `folder`, and creates the missing ones."""
+@contextmanager
+def creating_files(folder: Path, *names: str) -> Iterator[None]:
+    """Wrap a call of a C library that opens the files `names` in `folder`, and creates the missing ones."""
+    _switch_for(folder, *names)
+    if not _thread.is_switched:
+        yield
+        return
+    # The library may import a module first. That must neither end the switch nor give the user its bytecode.
+    before, sys.dont_write_bytecode = sys.dont_write_bytecode, True
+    _thread.ignores_events = True
+    try:
+        yield
+    finally:
+        _thread.ignores_events, sys.dont_write_bytecode = False, before
+        _switch_back()
+
+
+def _switch_for(folder: Path | str, *names: str) -> None:
+    """Switch this thread to the user as whom it must open or create the entries `names` of `folder`."""
     _switch_back()
     if (owner := _owner_in(folder)) is None:
         return
@@ -92,17 +110,17 @@ def _add_hook() -> None:
 
 
 def _on_event(event: str, arguments: tuple[Any, ...]) -> None:
-    if not (_owners or _thread.is_switched) or not event.startswith(_EVENTS):
+    if not (_owners or _thread.is_switched) or not event.startswith(_EVENTS) or _thread.ignores_events:
         return
     _switch_back()
     if event not in {"open", "os.mkdir", "sqlite3.connect"} or isinstance(arguments[0], int):
         return
     path, flags = os.fsdecode(arguments[0]), arguments[2] if event == "open" else os.O_CREAT
     if flags & _UNNAMED == _UNNAMED:
-        expect_new_files(path)
+        _switch_for(path)
     elif flags & os.O_CREAT:
         folder, name = os.path.split(path.rstrip("/"))
-        expect_new_files(folder or ".", name)
+        _switch_for(folder or ".", name)
 
 
 def _owner_in(folder: Path | str) -> _Owner | None:

@@ -10,7 +10,7 @@ from typing import Final, Self
 import lmdb
 
 from ...consensus.base.kv import Bucket
-from ...media.system.new_file_owner import expect_new_files
+from ...media.system.new_file_owner import creating_files
 from ..store.errors import StoreCorrupt, StoreSchema
 from ..store.instance_lock import InstanceLock
 from ..store.lmdb_errors import translated_errors
@@ -74,8 +74,7 @@ class ReadOnlyStore:
         path = require_store(folder)
         check_file(folder)
         size = path.stat().st_size
-        with translated_errors(folder):
-            expect_new_files(folder, "lock.mdb")
+        with translated_errors(folder), creating_files(folder, "lock.mdb"):
             environment = lmdb.Environment(
                 str(folder),
                 map_size=2 * size + SPARE_MAP_BYTES,
@@ -104,8 +103,7 @@ class ReadOnlyStore:
 
     def copy_to(self, folder: Path) -> None:
         """Write a compacted, consistent copy of the store into an empty folder. Raises StoreError."""
-        with translated_errors(folder):
-            expect_new_files(folder, DATA_NAME)
+        with translated_errors(folder), creating_files(folder, DATA_NAME):
             self.environment.copy(str(folder), compact=True)
 
     def __enter__(self) -> Self:

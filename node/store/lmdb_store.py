@@ -19,7 +19,7 @@ import lmdb
 
 from ...media.files.atomic_write import staged
 from ...media.files.synced import make_folders
-from ...media.system.new_file_owner import expect_new_files
+from ...media.system.new_file_owner import creating_files
 from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock
@@ -184,8 +184,7 @@ class LmdbStore(Store):
 def _create_file(folder: Path) -> None:
     """Create the data file atomically. LMDB syncs neither its name nor its first pages, without which it is unreadable."""
     try:
-        with staged(folder / DATA_NAME) as new:
-            expect_new_files(new.parent, DATA_NAME, "lock.mdb")
+        with staged(folder / DATA_NAME) as new, creating_files(new.parent, DATA_NAME, "lock.mdb"):
             _NEW_ENVIRONMENT(str(new.parent), map_size=OPEN_ROOM_BYTES, mode=0o600).close()
     except OSError as error:
         kind = StoreFull if error.errno in {errno.ENOSPC, errno.EDQUOT} else StoreError
@@ -198,14 +197,14 @@ def _environment(folder: Path, map_bytes: int) -> lmdb.Environment:
     environment = lmdb.Environment if stored_bytes else _NEW_ENVIRONMENT
     if not os.path.lexists(data):
         _create_file(folder)
-    expect_new_files(folder, DATA_NAME, "lock.mdb")
-    return environment(
-        str(folder),
-        map_size=_round_up(max(map_bytes, stored_bytes + OPEN_ROOM_BYTES)),
-        mode=0o600,
-        max_readers=READERS_MAX,
-        max_dbs=DATABASES_MAX,
-    )
+    with creating_files(folder, DATA_NAME, "lock.mdb"):
+        return environment(
+            str(folder),
+            map_size=_round_up(max(map_bytes, stored_bytes + OPEN_ROOM_BYTES)),
+            mode=0o600,
+            max_readers=READERS_MAX,
+            max_dbs=DATABASES_MAX,
+        )
 
 
 def _databases(folder: Path, environment: lmdb.Environment) -> dict[str, lmdb._Database]:

@@ -15,7 +15,6 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.base.signing import LedgerKey
 from facechain.media.files.atomic_write import Durability, write_file
-from facechain.media.system.new_file_owner import expect_new_files
 from facechain.node.keys.external_signer_key import CommandPrivateKey
 from facechain.node.keys.keystore import KeyRefused, Keystore
 from facechain.node.maintenance.doctor_checks import examine_files, examine_owner
@@ -210,9 +209,9 @@ def test_root_keeps_its_rights_over_its_own_files(linked: Path, tmp_path: Path) 
     with acting_for_owner(linked):
         (linked / "node.log").write_text("more")
         (linked / "old/new").touch()
-        expect_new_files(linked)
+        (linked / "first").mkdir()
         (linked / "old").rename(tmp_path / "moved")
-        expect_new_files(linked)
+        (linked / "last").mkdir()
     os.mkfifo(tmp_path / "moved/pipe")  # raises no audit event
     assert of_root(tmp_path / "moved") == ["new", "pipe"]
 
