@@ -177,7 +177,7 @@ class _Generators:
         outcome = outcome_of(
             difference_levels=found.difference_levels,
             tolerance_levels=found.tolerance_levels,
-            is_comparable=pixels is not None and not found.may_have_trustmark,
+            is_comparable=pixels is not None and not found.may_be_watermark,
         )
         if outcome is False and found.difference_levels is None:
             return Reproduction(regenerated=False, text="an image of another size")
@@ -191,10 +191,10 @@ class _Generators:
 
 
 def _why_undecided(found: Regeneration) -> CheckFailedError:
-    if found.may_have_trustmark:
+    if found.may_be_watermark:
         return CheckFailedError(
-            "the pixels differ slightly, as they would with a TrustMark watermark",
-            advice="if the batch has one, give its models with --trustmark-models",
+            "the pixels differ slightly, which a watermark could explain",
+            advice="try the recorded device and version, or for a TrustMark give --trustmark-models",
         )
     return CheckFailedError(
         "the model gives another hash here, which proves no fraud, because machines round differently",

@@ -71,8 +71,10 @@ class Regeneration:
     """The kind of device and the version of the library that came closest."""
     is_exact_everywhere: bool = False
     """Whether the generator is the built-in one whose pixels do not depend on the machine."""
-    may_have_trustmark: bool = False
-    """Whether a TrustMark, whose models are not at hand, could explain the difference. No stage records one."""
+    may_be_watermark: bool = False
+    """Whether a watermark, which no stage records, could explain the difference.
+
+    Its models may not be at hand, or rounding may have led to another strength."""
     tolerance_levels: int = ROUNDING_LEVELS
 
     @property
@@ -134,6 +136,7 @@ class ImageRegenerator:
         self, image: RegisteredImage, pixels: Pixels | None, renderers: Iterator[Renderer]
     ) -> Regeneration:
         code, inexact = watermark_code(image.seed, image.index), []
+        may_be_watermark = False
         for renderer in renderers:
             plain = self._render(renderer, image.index)
             for found in itertools.chain([plain], _watermarked(plain, code, self._trustmarks)):
@@ -142,6 +145,7 @@ class ImageRegenerator:
                 levels = None
                 if pixels is not None and pixels.shape == found.shape:
                     levels = int(np.abs(pixels.astype(np.int16) - found).max())
+                    may_be_watermark |= self._may_be_watermark(pixels, found, is_marked=found is not plain)
                 inexact.append(
                     Regeneration(
                         is_exact=False,
@@ -154,17 +158,13 @@ class ImageRegenerator:
         return replace(
             closest,
             is_exact_everywhere=image.model == PORTRAITS_SHA256,
-            may_have_trustmark=pixels is not None and self._may_have_trustmark(pixels, plain),
+            may_be_watermark=may_be_watermark,
         )
 
-    def _may_have_trustmark(self, pixels: Pixels, plain: Pixels) -> bool:
-        if (
-            pixels.shape != plain.shape
-            or min(plain.shape[:2]) < LEAST_SIDE
-            or self._trustmarks.open() is not None
-        ):
+    def _may_be_watermark(self, pixels: Pixels, found: Pixels, *, is_marked: bool) -> bool:
+        if np.abs(pixels.astype(np.int16) - found).mean() >= WATERMARK_MEAN_LEVELS:
             return False
-        return bool(np.abs(pixels.astype(np.int16) - plain).mean() < WATERMARK_MEAN_LEVELS)
+        return is_marked or (min(found.shape[:2]) >= LEAST_SIDE and self._trustmarks.open() is None)
 
     def _render(self, renderer: Renderer, index: int) -> Pixels:
         if (

@@ -1,10 +1,12 @@
 """`audit` and `verify` agree on a lab's own generator in every form, also if the lab's machine rounds differently."""
 
+import io
 import shutil
 from pathlib import Path
 
 import numpy as np
 import pytest
+from PIL import Image
 
 from facechain.cli.main import run
 from facechain.gan.faces.generation import Renderer
@@ -16,7 +18,7 @@ from facechain.media.watermark.registration_code import watermark_code
 from support.commands import failure, output, report
 from support.forms import FORMS
 from support.onnx_generators import write_generator
-from support.portrait_batches import checkpoint
+from support.portrait_batches import checkpoint, portrait
 
 OWN = ("--regenerate", "--generator", "own.onnx")
 
@@ -110,7 +112,11 @@ def test_small_difference_that_a_trustmark_could_cause_is_not_called_a_forgery(p
     assert answer("audit", "swapped", *OWN) == ("FAILED", 2)
 
 
-def test_watermark_may_add_a_second_level_of_rounding(tmp_path):
+@pytest.mark.parametrize("is_smooth", [True, False])
+def test_watermark_that_enlarges_rounding_is_no_evidence(tmp_path, monkeypatch, is_smooth):
+    if is_smooth:
+        face = np.asarray(Image.open(io.BytesIO(portrait(0))).resize((256, 256)))
+        monkeypatch.setattr(Renderer, "render_micro_batch", lambda *_: face[None])
     path, seed = write_generator(tmp_path / "large.onnx", side=256), bytes(32)
     loaded, _ = open_any_generator(path)
     plain = np.array(Renderer(loaded, seed=seed, device="cpu", micro_batch=1).render_micro_batch(0)[0])
@@ -119,4 +125,5 @@ def test_watermark_may_add_a_second_level_of_rounding(tmp_path):
     digest = pixel_hash(Pixels.from_array(marked))
     image = RegisteredImage(pixel_hash=digest, model=loaded.digest, seed=seed, index=0, micro_batch=1)
     found = regenerate(image, pixels=marked, generator=path)
-    assert (found.difference_levels, found.is_within_rounding) == (2, True)
+    assert found.difference_levels > 1
+    assert found.is_within_rounding if is_smooth else found.may_be_watermark
