@@ -262,7 +262,7 @@ def prove(
 
     The proof is then checked as `facechain verify` would, against the headers in the data directory.
     """
-    from ...media.files.synced import sync_files
+    from ...media.files.synced import sync_output
     from ...node.client.auditing.trust.role_proof import fetch_with_headers
     from ...node.client.auditing.trust.trust_store import TrustStore
     from ..output_formatting.role_proof import judge
@@ -278,8 +278,7 @@ def prove(
         )
     answer = judge(file, height=height, trusted=trusted, headers=headers, must_vouch=True)
     out.write_bytes(file.encode())
-    if out.is_file():  # it may be a pipe
-        sync_files([out.resolve()])
+    sync_output(out)
     emit({**answer.json(), "file": str(out)}, as_json=as_json, lines=[*answer.lines(), f"wrote {out}"])
 
 

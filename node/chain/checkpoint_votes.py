@@ -99,14 +99,15 @@ class CheckpointVotes:
         """Return whether a statement is a vote with the valid signature of a current administrator."""
         return vote.author in self._administrators and _place(vote) is not None and self._is_signed(vote)
 
-    def with_quorum(self, more: Iterable[Statement]) -> frozenset[BlockPlace]:
+    def with_quorum(self, more: Iterable[Statement], quorum: int | None = None) -> frozenset[BlockPlace]:
         """Return the blocks that the known votes and `more` make final on their own branch.
 
-        That takes the network's quorum, even if it is no majority. The caller has verified the signatures.
+        That takes `quorum` votes, by default the present quorum, even if it is no majority. The caller has verified
+        the signatures.
         """
         cast = {(_place(vote), vote.author) for vote in (*self.known(), *more)}
         voters = Counter(place for place, author in cast if place and author in self._administrators)
-        return frozenset(place for place, count in voters.items() if count >= self._quorum)
+        return frozenset(place for place, count in voters.items() if count >= (quorum or self._quorum))
 
     def on_connected(
         self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None

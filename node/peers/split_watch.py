@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
@@ -23,6 +24,8 @@ from ...consensus.statement import Statement
 from ..bounded_dict import put_bounded
 from ..chain.active_chain import ChainState
 from ..chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
+from ..index.checkpoint_votes import changed_quorums
+from ..store.errors import StoreError
 
 BRANCHES_CACHED: Final = 64
 """For how many tips of other branches the result is kept, so that a status request does not walk a long branch."""
@@ -80,25 +83,39 @@ class SplitWatch:
         return Split(fork_height=None, final_height=max(heights)) if heights else None
 
     def _of_branch(self, tip: HeaderNode) -> Split | None:
-        final_blocks = self._final_blocks()
-        key = tip.hash, tip.linked, self._chain.tree.tip.hash, self._chain.lowest_fork, final_blocks
+        votes = frozenset(vote.leaf for vote in (*self._chain.votes.known(), *self._kept()))
+        key = tip.hash, tip.linked, self._chain.tree.tip.hash, self._chain.lowest_fork, votes
         if key not in self._cache:
-            put_bounded(self._cache, key, self._compare(tip, final_blocks), BRANCHES_CACHED)
+            put_bounded(self._cache, key, self._compare(tip), BRANCHES_CACHED)
         return self._cache[key]
 
-    def _compare(self, tip: HeaderNode, final_blocks: frozenset[BlockPlace]) -> Split | None:
+    def _compare(self, tip: HeaderNode) -> Split | None:
         chain, tree = self._chain, self._chain.tree
         branch = list(takewhile(lambda node: not tree.is_active(node), tip.ancestors()))
         fork_height = tip.height - len(branch)
+        final_blocks = frozenset[BlockPlace]()
+        if fork_height < chain.checkpoint_height:
+            with suppress(StoreError):  # the status must still be able to report a failing store
+                final_blocks = self._final_blocks(self._quorum_after(fork_height))
         final = next((node.height for node in branch if (node.height, node.hash) in final_blocks), None)
-        if final is not None and fork_height < chain.checkpoint_height:  # 1
+        if final is not None:  # 1
             return Split(fork_height=fork_height, final_height=final)
         if any(tree.is_ancestor(branch[-1], refused) for refused in chain.refused_candidates()):  # 2
             return Split(fork_height=fork_height, final_height=None)
         return None
 
-    def _final_blocks(self) -> frozenset[BlockPlace]:
-        return self._chain.votes.with_quorum(vote for kept in self._votes.values() for vote in kept.values())
+    def _quorum_after(self, height: int) -> int:
+        """Return the quorum with which a branch starts. Raising it on this chain later does not end a split."""
+        changes = {0: self._chain.params.quorum}
+        with self._chain.snapshot() as reader:
+            changes |= changed_quorums(reader)
+        return changes[max(start for start in changes if start <= height)]
+
+    def _final_blocks(self, quorum: int | None = None) -> frozenset[BlockPlace]:
+        return self._chain.votes.with_quorum(self._kept(), quorum)
+
+    def _kept(self) -> list[Statement]:
+        return [vote for kept in self._votes.values() for vote in kept.values()]
 
     def _is_active(self, place: BlockPlace) -> bool:
         tree, (height, block_hash) = self._chain.tree, place

@@ -375,23 +375,38 @@ def test_archived_batch_that_was_withdrawn_stays_away_and_the_next_keeps_its_lin
     assert (on_chain(node, ids), len(node.node.equivocations)) == ([False, True], 0)
 
 
-def test_erasure_of_an_archived_batch_is_repeated(produce, restore, capsys):
+def test_erasure_of_an_archived_batch_is_repeated_despite_an_interruption(produce, restore, capsys):
     (batch,) = ids_of(produce("--batches", "1", "--keep", "0")[0])
     output(capsys, "erase", batch, "--key", "sam")
     node = restore()
-    output(capsys, "submit", "--resume")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("facechain.node.client.submitting.delivery.BatchDelivery.run", disk_full)
+        assert (run(["submit", "--resume"]) != 0, on_chain(node, [batch])) == (True, [True])
+    capsys.readouterr()
+    produce("--batches", "2", "--keep", "0")
     with node.node.chain.snapshot() as chain:
         assert list(chain.erasures_of(bytes.fromhex(batch)))
 
 
-def test_full_archive_drops_its_oldest_batch(produce, restore, monkeypatch, data_dir):
-    produce("--batches", "1", "--keep", "0")
-    (entry,) = data_dir.glob("outbox/archive/*/*")
-    monkeypatch.setattr(outbox_archive, "ARCHIVE_BYTES_MAX", int(entry.name.split("-")[1]))
-    ids = ids_of(produce("--batches", "2", "--keep", "0")[0])
-    assert [
-        json.loads(path.read_text())["batch"] for path in data_dir.glob("outbox/archive/*/*/receipt.json")
-    ] == ids
+def test_producer_signs_nothing_new_while_a_lost_batch_is_held_up(produce, restore, clock, data_dir):
+    ids = ids_of(produce("--batches", "1")[0])
+    node = restore()
+    with ExitStack() as other_process:
+        other_process.enter_context(Outbox(data_dir / "outbox").groups()[0].locked())
+        clock.actions = [other_process.close]
+        assert len(produce("--batches", "2")[0]) == 1
+    assert on_chain(node, ids) == [True]
+
+
+def test_full_archive_drops_its_oldest_batch_but_not_that_with_the_model(
+    produce, restore, monkeypatch, data_dir
+):
+    first, _ = ids_of(produce("--batches", "2", "--keep", "0")[0])
+    used = sum(int(entry.name.split("-")[1]) for entry in data_dir.glob("outbox/archive/v1/*/*"))
+    monkeypatch.setattr(outbox_archive, "ARCHIVE_BYTES_MAX", used)
+    (third,) = ids_of(produce("--batches", "3", "--keep", "0")[0])
+    receipts = data_dir.glob("outbox/archive/v1/*/*/receipt.json")
+    assert {json.loads(path.read_text())["batch"] for path in receipts} == {first, third}
 
 
 def test_keep_never_deletes_the_only_copy_of_a_public_batch(produce, capsys):

@@ -75,7 +75,7 @@ async def test_client_remembers_the_number_that_it_used(keeper, monkeypatch):
 async def test_programs_with_one_outbox_take_turns(keeper, tmp_path):
     async def program(note):
         async with NodeApi(keeper.url, token=keeper.token) as client:
-            await say(client, note, outbox=tmp_path / "outbox")
+            await say(client, note, outbox=tmp_path / ("outbox" if note == "a" else f"outbox/marking/{note}"))
 
     await asyncio.gather(*map(program, "abcd"))
     assert (keeper.node.pool.offered_sequence(SUBMITTER.public), len(keeper.node.equivocations)) == (4, 0)
@@ -139,6 +139,7 @@ def test_link_that_cannot_be_kept_is_named_with_the_new_one(publish, restore, ca
     publish(1)
     fail_once(monkeypatch)
     assert run(["submit", "--resume"]) == 4
+    assert run(["submit", "--resume", "--wait", "9", "--timeout", "0.1"]) == 2
     assert run(["submit", "--resume"]) == 0
     out, err = capsys.readouterr()
     new = err.partition(f"{old} no longer works, and the new link is ")[2].split()[0]

@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.enums_and_permissions import Role, RoleAction
+from facechain.consensus.payloads import Checkpoint, ProtocolUpgrade, RoleProposal
 from facechain.node.api.views.node_status import peer_view
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.chain.checkpoint_votes import VOTES_EACH
@@ -107,3 +108,23 @@ def test_votes_for_a_higher_branch_do_not_displace_those_for_the_own_final_block
     for block in branch(builder, trunk, MINERS[1], [ALICE], VOTES_EACH + 2):
         chain.take_votes(block.body.statements)
     assert (own.leaf in chain.votes.told(), chain.votes.get(own.leaf)) == (True, own)
+
+
+async def test_conflict_is_still_reported_after_the_quorum_was_raised():
+    genesis, builder = network(ALICE, BOB)
+    upgrade = builder.statement(BOB, ProtocolUpgrade(version=2, activation_height=2))
+    trunk = builder.mine([upgrade], key=MINERS[0])
+    ours, other = branch(builder, trunk, MINERS[0], [ALICE]), builder.mine(parent=trunk, key=MINERS[1])
+    change = RoleProposal(
+        action=RoleAction.QUORUM,
+        role=Role.ADMIN,
+        subject=bytes(32),
+        encryption_key=None,
+        suspect_since=None,
+        note="",
+        quorum=2,
+    )
+    ours.append(builder.mine([builder.statement(ALICE, change, sequence=1)], parent=ours[-1], key=MINERS[0]))
+    watch = SplitWatch(chain_with(genesis, [*ours, other]))
+    await watch.on_refused([vote(builder, BOB, other, 1)])
+    assert watch.split_from(other.hash, None) == Split(fork_height=1, final_height=2)

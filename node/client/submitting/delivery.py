@@ -149,16 +149,18 @@ class BatchDelivery:
         ):
             self._warnings.append(OLD_NODE_PUBLISHES)
         await self._check_title()
+        is_finished = False
         try:
             await self._submit_all()
             await self._upload_while(self._wait(wait))
+            is_finished = True
         except NodeRefused as error:
             if error.code == NO_ROLE:
                 error.message = f"{NO_ROLE}: the key has neither the role producer nor submitter"
                 error.advice = await advice_without_role(self._client, self._keys[0])
             raise
         finally:
-            await in_thread(self._save_receipt)
+            await in_thread(self._save_receipt, is_finished=is_finished)
         if self.draft.sealed and self._upload.failed:
             raise RefusedError(
                 f"{self._upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
@@ -184,8 +186,8 @@ class BatchDelivery:
                 for item in (*self._stage_items, *(self._part_items if self._given_link else ())):
                     if (statement := saved.get(item.slot)) and await self._may_resend(item, statement):
                         found.append(statement)  # noqa: PERF401 - those before an error count
-            if found and (receipt := self._group.receipt()):
-                await in_thread(self._group.keep_receipt, {**receipt, "confirmations": 0})
+            if found and self._given_link and (receipt := self._group.receipt()):
+                await in_thread(self._group.keep_receipt, {**receipt, "former_link": self._given_link})
         return found
 
     async def _may_resend(self, item: StatementProgress, statement: Statement) -> bool:
@@ -233,13 +235,14 @@ class BatchDelivery:
         if self.draft.title is not None:
             self._author_name = await author_name(self._client, self._registered_by)
 
-    def _save_receipt(self) -> None:
+    def _save_receipt(self, *, is_finished: bool) -> None:
         """Save the receipt in the outbox, and name the registration in the batch's folder."""
         from .folder_registration import note_registration
 
-        self._warn_of_new_link()
+        if is_finished:
+            self._warn_of_new_link()
         receipt = self._update_receipt()
-        former = {"former_link": self._given_link} if receipt.batch is None and self._given_link else {}
+        former = {"former_link": self._given_link} if self._given_link and not is_finished else {}
         self._group.keep_receipt(receipt.to_json() | former)
         folder = Path(self.draft.path) if self._folder is None else self._folder.path
         self._warnings += note_registration(folder, self._group, receipt, self.genesis.name)

@@ -109,9 +109,12 @@ async def is_lost(client: NodeApi, group: OutboxBatch) -> bool:
     """Return whether the last part of a `published` batch is neither in a block nor in the mempool."""
     if (receipt := group.receipt()) is None:  # a running producer has moved it
         return False
-    if not receipt["complete"]:  # sending it again has failed
-        return True
-    return await status_if_held(client, bytes.fromhex(receipt["batches"][-1])) is None
+    if receipt["complete"]:
+        return await status_if_held(client, bytes.fromhex(receipt["batches"][-1])) is None
+    with suppress(DecodeError):  # sending it again has failed, so the receipt lacks the id
+        if (last := group.statement(f"part-{len(receipt['parts']) - 1:04d}")) is not None:
+            return await status_if_held(client, last.id) is None
+    return True
 
 
 async def _lost_though_final(

@@ -432,6 +432,11 @@ class OutboxBatch:
             return None
         return str(receipt["batches"][0] if len(receipt["batches"]) == 1 else receipt["group"])
 
+    @property
+    def is_being_resent(self) -> bool:
+        """Whether a second delivery is unfinished, so that erasures or a new link may still have to follow."""
+        return "former_link" in (self.receipt() or {})
+
     def given_link(self) -> str | None:
         """Return the link, or else the id, that the last complete submission reported. None if there was none."""
         receipt = self.receipt() or {}

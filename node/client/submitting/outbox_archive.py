@@ -3,7 +3,7 @@
 A link names a signed statement, and restoring a backup can take even a final one off the chain. An entry moves here
 unchanged, and moves back if the node has lost its batch. The usual work of a round reads only the newest entry.
 
-    outbox/archive/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/, with its block and its size on disk
+    outbox/archive/v1/NETWORK/HEIGHT-BYTES-NAME/    the former outbox/groups/NAME/, with its block and its size on disk
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from ....media.files.atomic_write import sync_folder
 from ....media.files.synced import make_folders
 from .outbox import PRIVATE_MODE, Outbox, OutboxBatch
 
-FOLDER: Final = "archive"
+FOLDER: Final = "archive/v1"
 ARCHIVE_BYTES_MAX: Final = 256 * 2**20
 """Most disk space for one network's entries. That is about 1,000 batches of 1,000 images."""
 DISK_BLOCK_BYTES: Final = 4_096
@@ -41,9 +41,11 @@ class OutboxArchive:
         _move(group, self._folder / f"{height:012d}-{blocks * DISK_BLOCK_BYTES}-{group.path.name}")
 
     def trim(self) -> None:
-        """Delete the oldest batches beyond `ARCHIVE_BYTES_MAX`."""
+        """Delete the oldest batches beyond `ARCHIVE_BYTES_MAX`. Those that registered a model go last: others name it."""
         used_bytes = 0
-        for group in self.newest_first():
+        for group in sorted(
+            self.newest_first(), key=lambda item: not (item.path / "stage-0000.statement").exists()
+        ):
             used_bytes += int(group.path.name.split("-")[1])
             if used_bytes > ARCHIVE_BYTES_MAX:
                 group.drop()

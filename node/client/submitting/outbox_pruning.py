@@ -50,7 +50,7 @@ class OutboxPruner:
             for group in await in_thread(self.outbox.groups):
                 with suppress(RefusedError, *DAMAGE):
                     batch = Delivered.of_receipt(group) if self._is_deleted(group) else None
-                    if batch is None or batch.network.hex() != status["network_id"]:
+                    if batch is None or batch.network.hex() != status["network_id"] or group.is_being_resent:
                         continue
                     if (height := await batch_height(client, batch.parts)) is None:
                         continue

@@ -9,8 +9,10 @@ That has no other effect, and nodes do not count it as equivocation.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import Kind
 from ..base.node_requests import NodeRefused
 from .delivery import SEQUENCE_REFUSALS, BatchDelivery
@@ -34,9 +36,10 @@ async def resend_in_order(
         ClientError: the sequence broke off. Running the deliveries now would sign later batches anew.
     """
     following, skipped = await next_sequence(client, author), 0
-    saved = [
-        (item, delivery) for delivery in deliveries for item in await delivery.lost_statements(following)
-    ]
+    saved: list[tuple[Statement, BatchDelivery]] = []
+    for delivery in deliveries:
+        with suppress(DecodeError, FileNotFoundError):  # `run` reports a damaged entry
+            saved += [(item, delivery) for item in await delivery.lost_statements(following)]
     senders = {statement.id: delivery for statement, delivery in saved}
     try:
         for statement in await _sendable(client, (statement for statement, _ in saved)):
@@ -54,7 +57,8 @@ async def resend_in_order(
         if skipped:
             warn(
                 f"{skipped:,} of the lost statements of key {author.hex()[:16]} cannot be sent again; "
-                "repeat any withdrawal, grant or other change that this key made between the lost batches"
+                "repeat any withdrawal, grant or other change that this key made between the lost batches; "
+                "if the outbox no longer had a batch from that time, its link stays dead"
             )
 
 
@@ -63,15 +67,20 @@ async def _sendable(client: NodeApi, saved: Iterable[Statement]) -> list[Stateme
     valid: dict[bytes, Statement] = {}
     last = -1
     # Two have the same number only after an earlier loss, and then the newer one counts.
-    for statement in sorted(saved, key=lambda item: (item.sequence, -item.header.claimed_time_ms)):
+    for statement in _needed(sorted(saved, key=lambda item: (item.sequence, -item.header.claimed_time_ms))):
         others = [await status_if_held(client, name) for name in _references(statement) - valid.keys()]
         if statement.sequence > last and all(others):
             valid[statement.id], last = statement, statement.sequence
+    return _needed(list(valid.values()))
+
+
+def _needed(ordered: Sequence[Statement]) -> list[Statement]:
+    """Leave out the stages to which no part leads."""
     needed: set[bytes] = set()
-    for statement in reversed(valid.values()):
+    for statement in reversed(ordered):
         if statement.kind is Kind.IMAGE_BATCH or statement.id in needed:
             needed |= {statement.id, *_references(statement)}
-    return [statement for statement in valid.values() if statement.id in needed]
+    return [statement for statement in ordered if statement.id in needed]
 
 
 def _references(statement: Statement) -> set[bytes]:

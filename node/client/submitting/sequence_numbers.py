@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from ....media.files.locks import file_lock
 from ..base.errors import NotFoundError
 from ..base.responses import Receipt
+from .outbox import FOLDER
 
 if TYPE_CHECKING:
     from ....consensus.statement import Statement
@@ -60,16 +61,20 @@ async def status_if_held(client: NodeApi, statement_id: bytes) -> StatementStatu
 
 @asynccontextmanager
 async def signing_lock(outbox: Path | None, author: bytes) -> AsyncIterator[None]:
-    """Make the programs that share an outbox and a key take turns. Hold it from choosing a number until the node has it.
-
-    The lock lies beside the outbox, because a restore does not fill an outbox that exists.
-    """
+    """Make the programs that share an outbox and a key take turns. Hold it from choosing a number until the node has it."""
     with ExitStack() as stack:
         for _ in range(LOCK_POLLS_MAX):
-            if outbox is None or _try_lock(stack, outbox.with_name(f"signing-{author.hex()[:16]}.lock")):
+            if outbox is None or _try_lock(stack, _lock_path(outbox, author)):
                 break
             await asyncio.sleep(LOCK_POLL_SECONDS)
         yield
+
+
+def _lock_path(outbox: Path, author: bytes) -> Path:
+    """Return a path beside the outbox, because a restore does not fill an outbox that exists."""
+    # A marking client's outbox lies two folders below that of its data directory.
+    shared = next((path for path in (outbox, outbox.parent.parent) if path.name == FOLDER), outbox)
+    return shared.with_name(f"signing-{author.hex()[:16]}.lock")
 
 
 def _try_lock(stack: ExitStack, path: Path) -> bool:

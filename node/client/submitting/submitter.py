@@ -22,7 +22,7 @@ from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
-from .lost_batches import in_signed_order, is_final, lost_batches, reopen_lost
+from .lost_batches import in_signed_order, is_final, is_lost, lost_batches, reopen_lost
 from .planning import DraftOptions, draft_batch
 from .produced_batch_checks import check_produced_batch
 from .resending import resend_in_order
@@ -192,6 +192,8 @@ class ResumedBatch:
     error: ClientError | None = None
     source: str = ""
     """Where the batch's images came from, for messages: their path, or "a program's list"."""
+    blocked_key: bytes | None = None
+    """The key whose lost statements the error has held up. If that key signs anything new now, links change."""
 
 
 async def submit_batch(
@@ -220,7 +222,8 @@ async def resume_batches(
 ) -> AsyncIterator[ResumedBatch]:
     """Finish submitting each batch in `outbox` that is incomplete or that the node has lost, and yield its result.
 
-    A failure does not stop the other batches. `open_key` returns the signing key for the key name saved with
+    A failure stops only the batches that would take the sequence numbers of lost ones.
+    `open_key` returns the signing key for the key name saved with
     a batch. That name is empty if a program submitted the batch. If `open_key` always returns the same key,
     pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
     does the same, and leaves out the batches of all other keys.
@@ -246,9 +249,12 @@ async def resume_batches(
         for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
     ]
     failures = await _keep_links(client, queue, warn)
+    for failure in {error for _, error in failures.values()}:
+        delivery.get("on_failure", lambda *_: None)(failure, None)
     for group, draft, submitter in queue:
-        if (failure := failures.get(group.path)) is not None:
-            yield ResumedBatch(path=draft.path, source=draft.source, error=failure)
+        if group.path in failures and not await _needs_no_statement(client, group):
+            key, failure = failures[group.path]
+            yield ResumedBatch(path=draft.path, source=draft.source, error=failure, blocked_key=key)
             continue
         try:
             receipt = await submitter.deliver(group, wait=max(wait, draft.wait))
@@ -257,27 +263,34 @@ async def resume_batches(
             yield ResumedBatch(path=draft.path, source=draft.source, error=error)
 
 
+async def _needs_no_statement(client: NodeApi, group: OutboxBatch) -> bool:
+    """Return whether the node has a batch. Its uploads and erasures then go ahead of other batches' links."""
+    with suppress(ClientError):
+        return group.batch_id() is not None and not await is_lost(client, group)
+    return False
+
+
 async def _keep_links(
     client: NodeApi, queue: Sequence[tuple[OutboxBatch, Draft, Submitter]], warn: Callable[[str], object]
-) -> dict[Path, ClientError]:
-    """Send each key's lost statements in their old order. Return the error for the batches of a key for which that failed."""
+) -> dict[Path, tuple[bytes, ClientError]]:
+    """Send each key's lost statements in their old order. Where that fails, return the key and the error by batch."""
     if not any(group.given_link() for group, _, _ in queue):
         return {}
     try:
         status = await client.status()
-    except ClientError:  # each batch reports that error itself
-        return {}
+    except ClientError as error:
+        return {group.path: (draft.author, error) for group, draft, _ in queue}
     by_key: dict[bytes, dict[Path, BatchDelivery]] = {}
     for group, draft, submitter in queue:
         if draft.network == status.network_id and not status.syncing:
             delivery = submitter.delivery_of(group)
             by_key.setdefault(delivery.keys_of(draft)[0], {})[group.path] = delivery
-    failures: dict[Path, ClientError] = {}
+    failures: dict[Path, tuple[bytes, ClientError]] = {}
     for key, deliveries in by_key.items():
         try:
             await resend_in_order(client, key, list(deliveries.values()), warn)
         except ClientError as error:
-            failures |= dict.fromkeys(deliveries, error)
+            failures |= dict.fromkeys(deliveries, (key, error))
     return failures
 
 
@@ -290,8 +303,10 @@ def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[OutboxBatch, int]]:
     for group in outbox.groups():
         draft, receipt = group.draft(), group.receipt()
         wanted = max(wait, draft.wait)
-        if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)) or (
-            UploadResult.from_json(receipt["objects"]).needs_retry and Path(draft.path).exists()
+        if (
+            group.is_being_resent
+            or not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1))
+            or (UploadResult.from_json(receipt["objects"]).needs_retry and Path(draft.path).exists())
         ):
             yield group, wanted
 

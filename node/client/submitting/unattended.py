@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, RefusedError, UnreachableError
+from ..base.errors import CheckFailedError, RefusedError
 from .key_rotation_lookup import predecessors
 from .lost_batches import is_lost, published, reopen_lost
 from .outbox import Draft, Outbox, OutboxBatch
@@ -54,6 +54,8 @@ class UnattendedSubmitter:
     options: DraftOptions
     timeout_seconds: float
     on_warning: Callable[[str], object]
+    _checked: set[bytes] = field(default_factory=set)
+    """The networks for which the whole outbox was found to have no batch that is being sent again."""
     _warned: set[str] = field(default_factory=set)
 
     async def submit(self, client: NodeApi, path: Path) -> SubmissionReceipt:
@@ -132,15 +134,20 @@ class UnattendedSubmitter:
             lost = [
                 group for group in published(self.outbox.groups(), network) if await is_lost(client, group)
             ]
+        if network not in self._checked:
+            lost += (group for group in published(self.outbox.groups(), network) if group.is_being_resent)
+            self._checked.add(network)
+        if lost:
+            self._checked.discard(network)
         earlier = _Selection(
             self.outbox,
             lambda draft: Path(draft.path).parent == path.parent and Path(draft.path) != path,
             lost,
         )
         async for batch in resume_batches(client, earlier, lambda _: self.key, delivery, wait=1, author=key):
-            if lost and isinstance(batch.error, UnreachableError):
-                raise batch.error
             if batch.error is not None:
+                if batch.blocked_key == key:
+                    raise batch.error
                 self._warn(f"could not confirm the earlier batch {batch.path}: {batch.error.diagnostics()}")
             for warning in () if batch.receipt is None else batch.receipt.warnings:
                 self._warn(warning)

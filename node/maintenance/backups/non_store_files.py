@@ -172,7 +172,7 @@ def files_left_out(root: Path, backup: Path, *, with_keys: bool = False) -> tupl
     others = (path for path in root.iterdir() if path.name not in known and path.exists())
     others = (path for path in others if not path.samefile(backup))
     lists = (DataDir(root=root).bucket_index.name, f"{DataDir(root=root).upload_list.name}-")
-    others = (path for path in others if not path.name.startswith(lists))
+    others = (path for path in others if not path.name.startswith(lists) and not path.match("signing-*.lock"))
     return tuple(sorted(path.name for path in others if _has_files(path)))
 
 
