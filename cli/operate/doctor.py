@@ -65,6 +65,7 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     try:
         findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
         findings += examine_image_files(settings.layout)
+        findings += _examine_batch_folders(settings.layout)
         user = process_using_store(settings.layout.store)
     except PermissionError:
         if findings := list(examine_owner(settings)):
@@ -153,6 +154,15 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
         is_single_server=is_single,
         mines_alone=bool(status.get("mined_recent_blocks")),
     )
+
+
+def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
+    from ...node.client.submitting.folder_draft import describe_damaged_folders
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.maintenance.doctor_checks import warning
+
+    damaged = describe_damaged_folders(Outbox.of(layout))
+    return [] if damaged is None else [warning("batch folders", *damaged)]
 
 
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:

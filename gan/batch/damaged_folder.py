@@ -6,38 +6,31 @@ the empty and short ones, so the registration and the link stay valid. No other 
 
 from __future__ import annotations
 
-import json
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Protocol
 
 from ...consensus.base.hashing import sha256
 from ...media.dataset.batch_file import read_batch_file
+from ...media.dataset.folder_damage import UNREADABLE, is_damaged
 from ...media.dataset.layout import (
     BATCH_FILE,
-    CLUSTERING_FOLDER,
-    HASHES_FILE,
     IMAGES,
     MANIFEST_FILE,
     METADATA_FILE,
     PERCEPTUAL_FILE,
-    PUBLISHED_LABELS_FILE,
     RECORDS_FILE,
     REGISTRATION_FILE,
 )
-from ...media.errors import FileRejected
 from ...media.files.cut_short import is_cut_short
 from ...media.files.synced import sync_files, sync_tree
 from ..errors import BatchFolderError
 from .folder import start_building
+from .imagestore import ImageStore
 from .seed_store import SeedStore
-
-_REQUIRED: Final = (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)
-_DESCRIPTIONS: Final = (*_REQUIRED, PERCEPTUAL_FILE, HASHES_FILE, PUBLISHED_LABELS_FILE)
-_UNREADABLE: Final = (OSError, FileRejected, KeyError, TypeError, ValueError)
 
 
 class CannotRepair(BatchFolderError):
@@ -57,30 +50,6 @@ class Submitted(Protocol):
     def manifest_hash(self) -> bytes: ...
 
 
-def has_empty_description(folder: Path) -> bool:
-    """Return whether one of the files that describe a batch is empty. They are written last, and so are lost first."""
-    return any(_is_empty(folder / name) for name in _DESCRIPTIONS)
-
-
-def is_damaged(folder: Path) -> bool:
-    """Return whether a path is a produced batch folder with an empty file, or with an image that is too short."""
-    if not all((folder / name).is_file() for name in _REQUIRED):
-        return False
-    images = sorted((folder / IMAGES).glob("[0-9]*.png"), key=lambda path: (len(path.name), path.name))
-    if has_empty_description(folder) or any(
-        map(_is_empty, (*images, *folder.glob(f"{CLUSTERING_FOLDER}/*")))
-    ):
-        return True
-    with suppress(*_UNREADABLE):
-        listed = list(zip(images, json.loads((folder / MANIFEST_FILE).read_bytes())["objects"], strict=True))
-        return any(image.stat().st_size < item["size"] for image, item in listed)
-    return False
-
-
-def _is_empty(path: Path) -> bool:
-    return path.is_file() and path.stat().st_size == 0
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DamagedFolder:
     """A damaged batch folder, with what is still known about its batch."""
@@ -95,7 +64,7 @@ class DamagedFolder:
         """Return None unless `path` is damaged. If its `batch.json` is lost too, `submitted` is asked about it."""
         if not is_damaged(path):
             return None
-        with suppress(*_UNREADABLE):
+        with suppress(*UNREADABLE):
             batch = read_batch_file(path / BATCH_FILE)
             seed, commitments = batch.content["seed"], batch.details("seed_commitment")
             return cls(
@@ -113,8 +82,10 @@ class DamagedFolder:
             manifest_hash=draft.manifest_hash,
         )
 
-    def check_privacy(self, *, public: bool) -> None:
-        """Raise `CannotRepair` if the command would make a private batch public, or the reverse."""
+    def check_command(self, *, public: bool, marks: bool) -> None:
+        """Raise `CannotRepair` if the command cannot give the same files, or would change the batch's privacy."""
+        if marks:
+            raise self._refusal("--mark gives other files each time", "copy it from a backup")
         was_public = (self.path / PERCEPTUAL_FILE).exists()
         if was_public != public:
             raise self._refusal(
@@ -130,8 +101,10 @@ class DamagedFolder:
         raise self._refusal("its seed was not found", "give its --seed")
 
     @contextmanager
-    def repairing(self) -> Iterator[Path]:
+    def repairing(self, store: ImageStore | None) -> Iterator[Path]:
         """Provide a folder in which to build the batch again. At the end, its files replace the damaged ones.
+
+        Its images go into `store` only then, because no folder would name those of another batch.
 
         Raises:
             CannotRepair: the new batch is another one. The damaged folder is then unchanged.
@@ -143,8 +116,10 @@ class DamagedFolder:
             lost = [name for name in names if self._is_lost(name, building)]
             if not self._is_same_batch(building, frozenset(lost)):
                 raise self._refusal("this command does not make the same files")
+            if store is not None:
+                store.put_all(file.read_bytes() for file in (building / IMAGES).iterdir())
             sync_tree(building)
-            # The descriptions come last, so that `has_empty_description` also finds a repair that was stopped.
+            # The descriptions come last, so that `has_short_description` also finds a repair that was stopped.
             for name in sorted(lost, key=lambda name: -len(name.parts)):
                 shutil.move(building / name, self.path / name)
             sync_files(self.path / name for name in lost)

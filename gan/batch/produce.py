@@ -147,7 +147,7 @@ def produce(
         else:
             spool, log = stack.enter_context(run.candidate_files())
         selection = job.select(engine, spool, log, fit_clusters)
-        with building_folder(out) if damaged is None else damaged.repairing() as folder:
+        with building_folder(out) if damaged is None else damaged.repairing(store) as folder:
             batch = job.write(folder, engine, selection, annotate, keep_names)
             write_title(folder, options.title)
             if run is not None:

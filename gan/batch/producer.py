@@ -20,12 +20,13 @@ from typing import Final, Self
 
 from ...consensus.latent_vectors import SEED_BYTES
 from ...consensus.statement import seed_commitment
+from ...media.dataset.folder_damage import is_damaged
 from ...media.files.synced import sync_tree
 from ...media.watermark.interface import Watermarks
 from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
 from ..recognition.real_people import Progress as OpenProgress
 from .build_release_filter import CalibratedFilter
-from .damaged_folder import CannotRepair, DamagedFolder, Submitted, is_damaged
+from .damaged_folder import CannotRepair, DamagedFolder, Submitted
 from .data_set import write_title
 from .description import BatchDescription
 from .engine import Engine, LocalEngine
@@ -118,7 +119,9 @@ class BatchProducer:
         damaged = DamagedFolder.find(run.out, self.find_submitted)
         counts = None if stopped is None or damaged is not None else run.written()
         if damaged is not None:
-            damaged.check_privacy(public=self.description.options.public)
+            damaged.check_command(
+                public=self.description.options.public, marks="--mark" in self.description.additions
+            )
         elif counts is None:
             check_new(run.out)
         seed = stopped or self._first_seed(damaged, is_drawn=is_drawn)
@@ -274,7 +277,7 @@ class BatchProducer:
     ) -> ProducedBatch:
         is_new = not run.holds_work
         try:
-            with self._engine(description) as engine:
+            with self._engine(description, stores=damaged is None) as engine:
                 return produce(
                     run.out,
                     loaded=self.source.loaded,
@@ -306,10 +309,14 @@ class BatchProducer:
             raise
 
     @contextmanager
-    def _engine(self, description: BatchDescription) -> Iterator[Engine]:
+    def _engine(self, description: BatchDescription, *, stores: bool) -> Iterator[Engine]:
+        if not stores:
+            description = replace(description, store_url=None)
         if self.is_on_ray:
             with open_ray_engine(description, workers=self.workers, address=self.ray_address) as engine:
                 yield engine
         else:
             renderer = description.open_renderer(self.source.loaded, workers=self.workers)
-            yield LocalEngine(renderer, release_filter=self.release_filter, store=self.store)
+            yield LocalEngine(
+                renderer, release_filter=self.release_filter, store=self.store if stores else None
+            )

@@ -29,6 +29,7 @@ from ...consensus.base.errors import DecodeError
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.image_records import Records
 from ...media.dataset.batch_file import read_batch_file
+from ...media.dataset.folder_damage import has_short_description, is_damaged
 from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
 from ...media.errors import FileRejected, SigningError
 from ...media.files.atomic_write import Durability, sync_folder, write_file
@@ -37,7 +38,6 @@ from ...media.files.synced import make_folders
 from ..errors import BatchFolderError, ImageStoreError, ProducerError
 from ..json_files import canonical_json, read_document
 from ..provenance_records import StageRecord
-from .damaged_folder import has_empty_description
 from .imagestore import ImageStore
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder
@@ -208,7 +208,7 @@ class ProducerNode(Generic[ReceiptT]):
         """Yield each round when it is finished. Errors that waiting cannot cure are raised."""
         with self._patiently(self.folder.claim):
             number, due = self.folder.delivered(), self.clock()
-            self._repair_earlier()
+            self._repair_earlier(number)
             self._delete_old(number)
             self._patiently(partial(self.folder.save_generator, self.producer.description.generator_sha256))
             while self.batches is None or number < self.batches:
@@ -223,17 +223,24 @@ class ProducerNode(Generic[ReceiptT]):
                 if number != self.batches:
                     gc.collect()  # a round's charts are reference cycles, and the tuned collector seldom runs
 
-    def _repair_earlier(self) -> None:
-        """Repair the folders that a power cut has emptied, or warn of them. Releases up to 0.8.0 did not sync them."""
-        for out in filter(has_empty_description, map(self.folder.of_round, self.folder.numbers())):
+    def _repair_earlier(self, delivered: int) -> None:
+        """Repair the folders that a power cut has emptied, or warn of them. Releases up to 0.8.0 did not sync them.
+
+        Only the last delivered round is searched image by image, so that a start does not get slow as rounds add up.
+        """
+        for number in self.folder.numbers():
+            out = self.folder.of_round(number)
+            needs_repair = is_damaged if number == delivered else has_short_description
             try:
+                if not needs_repair(out):
+                    continue
                 with self.producer.batch(out):
                     message = f"repaired {out}. If the node has lost its files too, send them with `facechain submit`"
             except (ProducerError, OSError, SigningError) as error:
                 reason = error.message if isinstance(error, ProducerError) else error
                 message = (
-                    f"warning: {reason}. Repair it with the `facechain produce` options that made it, with "
-                    f"`--out {out}` and without --every, --batches and --keep, or delete it"
+                    f"warning: {reason}. Delete it, or unless it had --mark, repair it: repeat its `produce` command with "
+                    f"`--out {out}` and without --every, --batches and --keep"
                 )
             self.producer.on_message(message)
 

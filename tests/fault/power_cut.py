@@ -30,7 +30,7 @@ class Cutter:
 
         1. Run the command until it has succeeded, or until a process has frozen at the drawn moment.
         2. Cut. If the command had succeeded, all files must be as they were, apart from those of a running node.
-        3. The node must start, and serve the earlier batches and those for which the command printed a receipt.
+        3. What was final must be so still. The node must serve the earlier batches, and those with a printed receipt.
         4. If the command had not succeeded, it must do so now.
         5. The result must be whole, and each batch registered once.
         """
@@ -47,6 +47,7 @@ class Cutter:
                 changed = sorted({name for name, _ in before.items() ^ site.files(*folders).items()})
                 assert not changed, f"the cut changed {len(changed)} files, such as {changed[:4]}"
             if scenario.has_node:  # 3
+                self._check_final(scenario, answers if outcome.had_succeeded else [])
                 site.start_node()
                 self._check_acknowledged(scenario, answers)
             if not outcome.had_succeeded:  # 4
@@ -79,6 +80,12 @@ class Cutter:
             self._operations.setdefault(scenario, {name: item.operations for name, item in processes.items()})
             return command, Outcome(had_succeeded=True)
         return command, Outcome(moment=f"before operation {freeze_at[who]} of the {who}'s {counts[who]}")
+
+    def _check_final(self, scenario: Scenario, answers: list[dict]) -> None:
+        final = self._site.final_height()
+        for answer in answers if "--wait final" in scenario.line else ():
+            height = answer.get("receipt", answer)["parts"][-1]["height"]
+            assert height <= final, f"block {height} was final, but the checkpoint is {final}"
 
     def _check_acknowledged(self, scenario: Scenario, answers: list[dict]) -> None:
         expected = dict(self._site.earlier_batches)

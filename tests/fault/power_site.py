@@ -23,6 +23,9 @@ from facechain.media.files.synced import SYNCED_SINGLY_MAX
 from facechain.media.files.temporary import is_temporary
 from facechain.node.client import NodeApi
 from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.witnessing.vote_file import VoteFile
+from facechain.node.maintenance.stored_chain import stored_chain
+from facechain.node.settings.data_dir import DataDir
 from fault.power_disks import Disk
 from fault.power_processes import Command
 from support.deadline import wait_until
@@ -140,6 +143,14 @@ class Site:
             str(path.relative_to(self.root)) for path in paths if "lock" not in path.name.lower().split(".")
         )
         return {name: sha256((self.root / name).read_bytes()) for name in names if not is_temporary(name)}
+
+    def final_height(self) -> int:
+        """Return the stopped node's checkpoint, after checking that its witness remembers the vote for it."""
+        layout = DataDir(root=self.root / "node/data")
+        with stored_chain(layout) as chain:
+            (file,) = VoteFile.all_of(layout, chain.network_id)
+            assert chain.final_height in {vote.height for vote in file.read()}, "the witness has lost a vote"
+            return chain.final_height
 
     def batches(self) -> dict[str, tuple[int, int, bool]]:
         """Return for each batch on the chain its number of images, how many the node serves, and if it serves labels."""

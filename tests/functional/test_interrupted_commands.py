@@ -10,8 +10,9 @@ from facechain.cli.production import produce
 from facechain.consensus.base.exit_codes import ExitCode
 from facechain.node.client.fetching import data_set_files
 from facechain.node.keys.keystore import Keystore
-from facechain.node.maintenance.backups import restore
+from facechain.node.maintenance.backups import non_store_files, restore
 from facechain.node.settings.genesis_file import read_genesis
+from facechain.node.store.backup_marker import BackupMarker, BackupState, write_marker
 from support.cluster_charts import skip_charts
 from support.commands import failure, output
 from support.emptied_folders import contents, empty_unsynced
@@ -95,6 +96,10 @@ def test_produce_keeps_its_batch_after_a_stopped_wait_and_an_emptied_folder(node
     empty_unsynced(Path("out"), keeps_description=False)
     for upload in whole[1]:
         upload.write_bytes(b"")
+    if options:  # the cut came before the delivery had ended
+        Path("out/registration.json").unlink()
+    run(["doctor", "--json"])
+    assert f"a power cut leaves them: {Path('out').absolute()}" in capsys.readouterr().out
     assert output(capsys, *PRODUCE, *options)["receipt"]["batches"] == batches
     assert (contents(Path("out")), contents(LAB / "objects")) == whole
 
@@ -121,9 +126,34 @@ def test_restore_finishes_the_keys_the_settings_and_the_genesis(node, capsys):
     interrupt(capsys, restore, "move_settings", *RESTORE)
     interrupt(capsys, restore, "mark_behind", *RESTORE)
     assert not Path("new/genesis.json").exists(), "a node would start without the chain"
-    interrupt(capsys, restore, "write_file", *RESTORE)
     assert output(capsys, *RESTORE)["warnings"] == unbroken["warnings"] != []
     assert "new/api-token" in Path("new/config.toml").read_text()
     Path("new/keys/admin.pem").write_bytes(b"")
     output(capsys, *RESTORE)
     assert contents(Path("new/keys")) == whole
+
+
+def test_backup_replaces_an_unfinished_one_with_the_journal_of_a_database(node, capsys):
+    Path("backup/store").mkdir(parents=True)
+    write_marker(Path("backup/store"), BackupMarker(state=BackupState.UNFINISHED))
+    Path("backup/uploads.sqlite-journal").write_bytes(bytes(512))
+    output(capsys, "db", "backup", "--out=backup")
+    assert not Path("backup/uploads.sqlite-journal").exists()
+
+
+def test_backup_follows_a_batch_that_is_archived_meanwhile(monkeypatch):
+    batch, write = LAB / "outbox/groups/ab", non_store_files.write_file
+    batch.mkdir(parents=True)
+    for name in ("batch.json", "records.bin"):
+        (batch / name).write_text(name)
+
+    def write_and_archive(path, *arguments, **options):
+        write(path, *arguments, **options)
+        if path.parent.name == batch.name:
+            batch.rename(LAB / "outbox/archived")
+
+    monkeypatch.setattr(non_store_files, "write_file", write_and_archive)
+    Path("backup").mkdir()
+    non_store_files.save_files(LAB, Path("backup"))
+    saved = sorted(str(path.relative_to("backup/outbox")) for path in Path("backup/outbox").glob("*/*"))
+    assert saved == ["archived/batch.json", "archived/records.bin"]

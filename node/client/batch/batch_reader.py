@@ -19,6 +19,7 @@ from ....consensus.base.hashing import sha256
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.dataset import layout
 from ....media.dataset.batch_file import FORMAT, parse_batch_file
+from ....media.dataset.folder_damage import REPAIR_ADVICE
 from ....media.dataset.layout import (
     BATCH_FILE,
     MANIFEST_FILE,
@@ -389,7 +390,7 @@ def _check_not_emptied(source: Source) -> None:
     if all(name in source.names and not source.read(name, max_bytes=most) for name, most in files.items()):
         raise BatchRejected(
             f"{source.describe(RECORDS_FILE)} and other files of the batch are empty, as after a power cut",
-            advice="repeat the `facechain produce` command that made the folder, which repairs it",
+            advice=REPAIR_ADVICE,
         )
 
 

@@ -1,25 +1,51 @@
-"""Finds what the outbox knows about a produced folder, for when the folder has lost its own description."""
+"""Connects damaged batch folders with their drafts in the outbox, which still have their seeds and hashes."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
+from ....media.dataset.folder_damage import REPAIR_ADVICE, has_short_description, is_damaged
 from ....media.dataset.registration_file import read_registration
+from ....media.files.image_finder import join_names
 from .deletion import DAMAGE
 from .outbox import Draft, Outbox
 
+SEARCHED_WHOLE: Final = 20
+"""In this many of the newest folders, the size of every image is checked. A producer may have thousands of folders."""
+
 
 def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
-    """Return the draft of the batch that a folder's `registration.json` names, or None if the outbox lacks it."""
-    named = None
+    """Return the draft that a folder's `registration.json` names, or else the newest one that was read from its path."""
+    named, of_path = None, None
     with suppress(*DAMAGE):
         named = read_registration(folder)
-    if named is None:
-        return None
-    for group in reversed(outbox.groups()):
+    for group in outbox.groups():
         with suppress(*DAMAGE):
-            part = group.statement("part-0000")
-            if part is not None and part.id == named.parts[0]:
-                return group.draft()
-    return None
+            draft, part = group.draft(), group.statement("part-0000")
+            if named is not None and part is not None and part.id == named.parts[0]:
+                return draft
+            if Path(draft.path).resolve() == folder.resolve():
+                of_path = draft
+    return of_path
+
+
+def describe_damaged_folders(outbox: Outbox) -> tuple[str, str] | None:
+    """Name the submitted batch folders that have empty or short files, with advice. Return None if there are none."""
+    try:
+        groups = outbox.groups()
+    except OSError:  # `doctor` has its own check of permissions
+        return None
+    damaged = set()
+    for age, group in enumerate(reversed(groups)):
+        with suppress(*DAMAGE):
+            check, path = is_damaged if age < SEARCHED_WHOLE else has_short_description, group.draft().path
+            if check(Path(path)):
+                damaged.add(path)
+    if not damaged:
+        return None
+    return (
+        f"these have empty or short files, as a power cut leaves them: {join_names(sorted(damaged))}",
+        REPAIR_ADVICE,
+    )

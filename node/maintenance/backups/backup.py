@@ -128,7 +128,9 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent, *, with_key
 def _other_names(copy: DataDir) -> tuple[str, ...]:
     """Return everything that the backup in a folder creates beside its store. Other keys there are somebody's own."""
     marker = read_marker(copy.store)
-    return (CONTENTS_NAME, *SAVED_NAMES, *(SECRET_NAMES if marker is not None and marker.with_keys else ()))
+    secrets = SECRET_NAMES if marker is not None and marker.with_keys else ()
+    of_sqlite = (f"{copy.upload_list.name}-{part}" for part in ("journal", "wal", "shm"))
+    return (CONTENTS_NAME, *SAVED_NAMES, *of_sqlite, *secrets)
 
 
 def _check_target(copy: DataDir) -> None:

@@ -7,6 +7,7 @@ and seeds are copied only on request. The names of the files left out are report
 from __future__ import annotations
 
 import os
+import shutil
 import sqlite3
 from collections.abc import Callable, Container, Iterator
 from contextlib import ExitStack, closing, nullcontext, suppress
@@ -46,6 +47,8 @@ class BackupItem:
     """Whether copies get owner-only permissions, whatever the original has. A node refuses secrets that are open."""
     is_appended: bool = False
     """Whether this folder's files only grow. A restore then also completes those that are the start of its copy."""
+    has_moving_folders: bool = False
+    """Whether a running command may move or delete its subfolders, each of which is useless in part."""
 
 
 ITEMS: Final = (
@@ -60,7 +63,7 @@ ITEMS: Final = (
     BackupItem(name="api-token", is_private=True),
     BackupItem(name="admin-token", is_private=True),
     BackupItem(name="tokens", is_private=True),
-    BackupItem(name="outbox"),
+    BackupItem(name="outbox", has_moving_folders=True),
     BackupItem(name="votes", is_appended=True),
     BackupItem(name="audits"),
     BackupItem(name="fetched"),
@@ -79,6 +82,8 @@ SECRET_ITEMS: Final = (
 """What only a backup with keys includes."""
 
 PRIVATE_FILE_MODE: Final = 0o600
+PASSES_MAX: Final = 5
+"""How often a backup looks again for folders that have moved. A busy producer could keep it going for ever."""
 
 _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
@@ -154,7 +159,10 @@ def save_files(
     for item in (item for item in items_of(with_keys=with_keys) if (root / item.name).exists()):
         target = backup / (item.saved_as or item.name)
         try:
-            copied.append(_copy(item, root / item.name, target, reading, in_use=True))
+            if item.has_moving_folders:
+                copied.append(_copy_moving(item, root / item.name, target, reading))
+            else:
+                copied.append(_copy(item, root / item.name, target, reading, in_use=True))
         except OSError:
             if not item.is_optional:
                 raise
@@ -315,6 +323,28 @@ def _copy(
         files += 1
     _sync(target, [target / Path(folder).relative_to(source) for folder in folders])
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
+
+
+def _copy_moving(item: BackupItem, source: Path, target: Path, reading: Access) -> Copied:
+    """Copy a folder that is in use. A subfolder that moves meanwhile is copied at its new place only."""
+    for _ in range(PASSES_MAX):
+        done = {source / file.relative_to(target) for file in files_in(target)}
+        _copy(item, source, target, reading, in_use=True, skip=done)
+        with reading():
+            present = _subfolders(source)
+        copied = _subfolders(target)
+        for gone in copied - present:
+            shutil.rmtree(target / gone, ignore_errors=True)
+        if copied == present:
+            break
+    else:
+        sync_tree(target)
+    sizes = [file.stat().st_size for file in files_in(target)]
+    return Copied(name=item.name, files=len(sizes), size_bytes=sum(sizes))
+
+
+def _subfolders(top: Path) -> set[Path]:
+    return {Path(folder).relative_to(top) for folder, _ in _walk(top)}
 
 
 def _sync(target: Path, folders: list[Path]) -> None:

@@ -13,6 +13,7 @@ import shutil
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from ....media.files.atomic_write import sync_folder, write_file
 from ...index.block_index import delete_index
@@ -27,12 +28,15 @@ from ...store.lmdb_file_check import DATA_NAME
 from ..errors import MaintenanceRefused
 from ..open_store import require_store
 from ..progress import Progress, silent
-from ..replace_data_file import WORK_NAME, new_file
+from ..replace_data_file import new_file
 from ..stored_chain import stored_chain
 from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup
 from .named_files import move_settings
 from .non_store_files import restore_files
+
+RESTORING_NAME: Final = "restoring"
+"""An empty file in the store's folder, which says that the keys and votes of a new server came from a backup."""
 
 
 def restore(
@@ -72,13 +76,12 @@ def restore(
     with reading():
         saved, with_keys = check_copy(source), has_keys(source)
     is_new_server = genesis is not None and not layout.genesis_file.exists()
-    has_this_store = _has_store_of(source, layout, reading)
-    was_interrupted = is_new_server and (has_this_store or (layout.store / WORK_NAME).exists())
+    was_interrupted = (layout.store / RESTORING_NAME).exists()
     if (layout.store / DATA_NAME).exists() and not replace:
-        if abandons and not was_interrupted and _continues(layout, saved):
+        if abandons and not (was_interrupted and is_new_server) and _continues(layout, saved):
             _forget_peers(layout)
             return dataclasses.replace(check_copy(layout), left_out=(layout.store.name,))
-        if not has_this_store:
+        if not _has_store_of(source, layout, reading):
             raise MaintenanceRefused(
                 f"{layout.store} already contains a store; add --replace to overwrite it"
             )
@@ -106,6 +109,8 @@ def _put_back(
         data = (source.store / DATA_NAME).open("rb")
     with data, InstanceLock.acquire(layout.store):
         with new_file(layout.store) as work:
+            if genesis is not None:
+                write_file(layout.store / RESTORING_NAME, b"", mode=0o600)
             # First, so that no node starts on the store without its list of hidden images.
             files, kept = restore_files(
                 source.root, layout.root, reading=reading, skip=skip, with_keys=with_keys, adapt=adapt
@@ -116,6 +121,8 @@ def _put_back(
             mark_behind(layout.store)  # this also syncs that deletion
         if genesis is not None:
             write_file(layout.genesis_file, genesis)
+        (layout.store / RESTORING_NAME).unlink(missing_ok=True)
+        sync_folder(layout.store)
     warnings = [f"not checked: {item}" for item in found.not_checked]
     if not found.is_whole:
         warnings.insert(0, f"only a part was restored, because {found.describe_faults()}")

@@ -28,9 +28,9 @@ def _in_a_folder_with_a_generator(tmp_path, monkeypatch):
 
 
 def refusal(capsys, *options):
-    before = contents(BATCH)
+    before = contents(BATCH), contents(STORE)
     assert run([*COMMAND, *options]) == 3
-    assert contents(BATCH) == before
+    assert (contents(BATCH), contents(STORE)) == before
     return joined(capsys.readouterr().err).splitlines()[-1]
 
 
@@ -49,12 +49,13 @@ def test_the_same_command_repairs_the_folder_and_the_store(capsys, options):
     assert not list(Path().glob(".*"))
 
 
-def test_a_short_image_is_completed_and_an_edited_one_is_kept(capsys):
+def test_a_short_file_is_completed_and_an_edited_image_is_kept(capsys):
     output(capsys, *COMMAND)
     whole, image = contents(BATCH), BATCH / "images/00000003.png"
-    image.write_bytes(whole[image][:50])
-    output(capsys, *COMMAND)
-    assert contents(BATCH) == whole
+    for file in (image, BATCH / "records.bin", BATCH / "manifest.json", BATCH / "perceptual.bin"):
+        file.write_bytes(whole[file][:50])
+        output(capsys, *COMMAND)
+        assert contents(BATCH) == whole
     assert "already exists" in refusal(capsys)
     image.write_bytes(b"edited")
     assert "were changed" in refusal(capsys)

@@ -1,0 +1,75 @@
+"""Recognises a produced batch folder with empty or short files, without reading its images.
+
+Releases up to 0.8.0 did not sync these folders, so a power cut could damage them. `facechain produce` repairs them.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.image_records import RECORD_BYTES
+from ..errors import FileRejected
+from .batch_file import read_batch_file
+from .layout import (
+    BATCH_FILE,
+    CLUSTERING_FOLDER,
+    HASHES_FILE,
+    IMAGES,
+    MANIFEST_FILE,
+    PERCEPTUAL_FILE,
+    PUBLISHED_LABELS_FILE,
+    RECORDS_FILE,
+)
+
+UNREADABLE: Final = (OSError, FileRejected, KeyError, TypeError, ValueError)
+REPAIR_ADVICE: Final = (
+    "repeat the `facechain produce` command that made the folder, which repairs it unless it had --mark"
+)
+
+_REQUIRED: Final = (BATCH_FILE, MANIFEST_FILE, RECORDS_FILE)
+_ENDING_BYTES: Final = 4
+
+
+def has_short_description(folder: Path) -> bool:
+    """Return whether a file that describes a batch is empty or short. These are written last, and so are lost first."""
+    if not all((folder / name).is_file() for name in _REQUIRED):
+        return False
+    with (folder / MANIFEST_FILE).open("rb") as manifest:  # it can have 150 MiB
+        manifest.seek(max(0, manifest.seek(0, os.SEEK_END) - _ENDING_BYTES))
+        if not manifest.read().rstrip().endswith(b"]}"):
+            return True
+    try:
+        count = int(read_batch_file(folder / BATCH_FILE).content["count"])
+    except UNREADABLE:
+        return True
+    sizes = {
+        RECORDS_FILE: count * RECORD_BYTES,
+        PERCEPTUAL_FILE: count * HASH_BYTES,
+        HASHES_FILE: 1,
+        PUBLISHED_LABELS_FILE: 1,
+    }
+    return any(_is_shorter(folder / name, size_bytes) for name, size_bytes in sizes.items())
+
+
+def is_damaged(folder: Path) -> bool:
+    """Return whether a path is a produced batch folder with an empty or short description, image or chart."""
+    if not all((folder / name).is_file() for name in _REQUIRED):
+        return False
+    if has_short_description(folder):
+        return True
+    images = sorted((folder / IMAGES).glob("[0-9]*.png"), key=lambda path: (len(path.name), path.name))
+    if any(_is_shorter(path, 1) for path in (*images, *folder.glob(f"{CLUSTERING_FOLDER}/cluster*"))):
+        return True
+    with suppress(*UNREADABLE):
+        listed = list(zip(images, json.loads((folder / MANIFEST_FILE).read_bytes())["objects"], strict=True))
+        return any(_is_shorter(image, item["size"]) for image, item in listed)
+    return False
+
+
+def _is_shorter(path: Path, size_bytes: int) -> bool:
+    return path.is_file() and path.stat().st_size < size_bytes
