@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ...consensus.audit.model_terms import generation_details
+from ...media.system.install_hints import install_hint
 from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..errors import CheckFailedError, UsageError
+from ..errors import CheckFailedError, RefusedError, UsageError
 from .generator_choice import generator_name_options, named_generator
 from .generator_options import device_option
 from .options import add_options, bundle_options
@@ -156,10 +157,14 @@ class _Generators:
             seed=seed,
             index=record.generator_index,
             micro_batch=story.header.micro_batch,
-            details=generation_details(story),
+            details=generation_details(story) or {"sampling": "not shown"},  # options are never guessed
         )
         try:
             return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
+        except ModuleNotFoundError as error:
+            raise RefusedError(
+                f"the Python package {error.name!r} is not installed", advice=install_hint("producer")
+            ) from error
         except OtherModelError as error:
             raise UsageError(
                 f"{error.message}; {CANNOT_REGENERATE}",

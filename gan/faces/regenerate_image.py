@@ -40,6 +40,9 @@ WATERMARKED_ROUNDING_LEVELS: Final = 2
 """Embedding a watermark rounds a second time."""
 WATERMARK_MEAN_LEVELS: Final = 4
 """An invisible watermark changes the values by less than this on average. Another face differs by tens of levels."""
+WATERMARK_BLOCK_PIXELS: Final = 32
+WATERMARK_BLOCK_LEVELS: Final = 16
+"""The same limit for each square of that side, so that a pasted region is not taken for a watermark."""
 
 
 class OtherModelError(ConfigError):
@@ -162,7 +165,9 @@ class ImageRegenerator:
         )
 
     def _may_be_watermark(self, pixels: Pixels, found: Pixels, *, is_marked: bool) -> bool:
-        if np.abs(pixels.astype(np.int16) - found).mean() >= WATERMARK_MEAN_LEVELS:
+        levels = np.abs(pixels.astype(np.int16) - found).astype(np.uint8)
+        by_block = np.asarray(Image.fromarray(levels).reduce(WATERMARK_BLOCK_PIXELS))
+        if levels.mean() >= WATERMARK_MEAN_LEVELS or by_block.max() >= WATERMARK_BLOCK_LEVELS:
             return False
         return is_marked or (min(found.shape[:2]) >= LEAST_SIDE and self._trustmarks.open() is None)
 

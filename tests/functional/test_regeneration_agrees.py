@@ -108,7 +108,8 @@ def test_small_difference_that_a_trustmark_could_cause_is_not_called_a_forgery(p
     write_generator(Path("own.onnx"), side=160)
     produce(change=lambda pixels: pixels ^ 2)
     assert answer("audit", "batch", *OWN) == ("CANNOT TELL", 8)
-    produce(change=lambda pixels: 255 - pixels, out="swapped")
+    corner = np.pad(np.full((20, 20, 3), 128, np.uint8), ((0, 140), (0, 140), (0, 0)))
+    produce(change=lambda pixels: pixels ^ corner, out="swapped")
     assert answer("audit", "swapped", *OWN) == ("FAILED", 2)
 
 

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING
 from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
 from .....consensus.audit.combine_registrations import Result
 from .....consensus.audit.extract_provenance import MEASUREMENTS
-from .....consensus.enums_and_permissions import Kind
 from .....consensus.payloads import Stage
 from .....media.dataset.fetched_texts import WRITERS, fetched_texts
 from .....media.dataset.layout import FETCHED_FILES, IMAGES, PRODUCED_FILES, PROOF_FILE, PUBLISHED_LABELS_FILE
@@ -135,25 +134,30 @@ def _other_entries(folder: Path) -> list[str]:
 def _is_confirmed_by(unvouched: RegisteredBatch, trusted: RegisteredBatch) -> bool:
     """Return whether a trusted proof confirms the statements of another, whose chain anybody could have made up.
 
-    A proof has only some of a key's reports and attestations. So a statement also counts if the trusted proof has a later
-    one of the same kind and key: the key's earlier sequence numbers are then on the chain, and only it can sign them.
+    Of a long series of reports, a proof has the oldest and the newest, so a later report displaces one. Each series may
+    therefore have one further report, whose sequence number lies between the last two that are confirmed. Only the key
+    whose reports the trusted proof already carries can sign that.
     """
     known = {statement.id: statement for statement in _statements(trusted)}
-    for statement in _statements(unvouched):
-        if statement.id not in known and not any(_gave_way(statement, later) for later in known.values()):
+    others = {statement.id: statement for statement in _statements(unvouched) if statement.id not in known}
+    displaced = set[tuple[bytes, int]]()
+    for statement in others.values():
+        series = _series_of(statement)
+        if series is None or series in displaced:
             return False
+        numbers = sorted(item.header.sequence for item in known.values() if _series_of(item) == series)
+        if len(numbers) < 2 or not numbers[-2] < statement.header.sequence < numbers[-1]:
+            return False
+        displaced.add(series)
     return True
 
 
-def _gave_way(statement: Statement, later: Statement) -> bool:
-    if (statement.author, statement.kind) != (later.author, later.kind):
-        return False
-    if statement.header.sequence >= later.header.sequence:
-        return False
-    if statement.kind is not Kind.STAGE:
-        return True
-    stage_type = Stage.decode(statement.payload).stage_type
-    return stage_type in MEASUREMENTS and stage_type == Stage.decode(later.payload).stage_type
+def _series_of(statement: Statement) -> tuple[bytes, int] | None:
+    """Return the key and the type of an evaluation or a privacy report, and None for any other statement."""
+    payload = statement.decode_payload()
+    if isinstance(payload, Stage) and payload.stage_type in MEASUREMENTS:
+        return statement.author, payload.stage_type
+    return None
 
 
 def _statements(batch: RegisteredBatch) -> Iterator[Statement]:
