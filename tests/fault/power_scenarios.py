@@ -128,7 +128,7 @@ SCENARIOS: Final = {
     ),
     "first-start": Scenario(line=f"{START} {UNSTARTED}", check=check_first_start, has_node=False),
     "submit": Scenario(line="submit --batch many --wait final", registers=((MANY, MANY, False),)),
-    "submit-few": Scenario(line="submit --batch few --wait 1", registers=((FEW, FEW, False),)),
+    "submit-few": Scenario(line="submit --batch few --wait final", registers=((FEW, FEW, False),)),
     "produce": producing(f"{GENERATOR} --count {MANY} --title People --wait final", (MANY, MANY, False)),
     "produce-private": producing(f"{GENERATOR} --count {FEW} --private --wait 1", (FEW, 0, False)),
     "produce-encrypted": producing(f"{GENERATOR} --count {FEW} --encrypt --wait 1", (FEW, FEW, False)),
