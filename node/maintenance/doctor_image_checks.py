@@ -16,7 +16,7 @@ def examine_image_files(layout: DataDir) -> Iterator[DoctorFinding]:
     copies = layout.root / "images"
     cures = {
         layout.objects: f"the running node sets them aside and asks its peers; if none has them, {RESTORE_ADVICE}",
-        copies: "repeat the `produce` command that made them, or delete them; "
+        copies: "delete them, since each is only a copy of an image in a batch folder; "
         f"this deletes the empty ones: find {shlex.quote(f'{copies}/')} -type f -empty -delete",
     }
     for folder, cure in cures.items():
