@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from ...node.client.batch.batch_reader import BatchFolder
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from ...node.client.submitting.outbox import Outbox, OutboxBatch
+    from ...node.client.submitting.planning import DraftOptions
     from ...node.client.submitting.submitter import DeliveryOptions
     from ...node.settings.data_dir import DataDir
 
@@ -55,8 +56,11 @@ def submit_batch_folder(
     unpublished: bool = False,
     with_objects: bool = True,
     skip_damaged: bool = False,
-    model: Model | None = None,
+    model: Model | str | None = None,
     title: str | None = None,
+    terms: str | None = None,
+    publish_folder: bool = False,
+    attach: Sequence[str] = (),
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
@@ -71,46 +75,51 @@ def submit_batch_folder(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
+    options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
+    options |= {"upload": with_objects, "model": model, "title": title, "terms": terms}
+    with bars() as progress:
+        folder = read_folder(
+            path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
+        )
+        reporter = SubmissionReporter(target, progress, on_receipt)
+        return reporter.finish(_submit(folder, key, target, reporter.options, options))
+
+
+def _submit(
+    folder: BatchFolder, key: str, target: SubmissionTarget, delivery: DeliveryOptions, options: DraftOptions
+) -> SubmissionReceipt:
     from ...node.client.base.api_tokens import ask_node
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.submitter import submit_batch
     from ...node.settings.data_dir import known_network
 
-    with bars() as progress:
-        folder = read_folder(path, progress, skip_damaged=skip_damaged)
-        opened = open_author(target, key) if encrypt else None
-        author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
-        reporter = SubmissionReporter(target, progress, on_receipt)
-        receipt = ask_node(
-            target.api,
-            target.data_dir,
-            lambda client: submit_batch(
-                client,
-                Outbox.of(target.data_dir),
-                folder,
-                lambda: opened or open_author(target, key),
-                reporter.options,
-                author=author,
-                network=network,
-                key_name=key,
-                wait=wait,
-                private=private,
-                encrypt=encrypt,
-                unpublished=unpublished,
-                upload=with_objects,
-                model=model,
-                title=title,
-            ),
-        )
-        return reporter.finish(receipt)
+    opened, outbox = open_author(target, key) if options["encrypt"] else None, Outbox.of(target.data_dir)
+    author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
+    options |= {"author": author, "network": network, "key_name": key}
+    return ask_node(
+        target.api,
+        target.data_dir,
+        lambda client: submit_batch(
+            client, outbox, folder, lambda: opened or open_author(target, key), delivery, **options
+        ),
+    )
 
 
-def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
+def read_folder(
+    path: Path,
+    progress: Progress,
+    *,
+    skip_damaged: bool,
+    publish_folder: bool = False,
+    attach: Sequence[str] = (),
+) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
     from ...media.files.image_finder import LeftOut
     from ...node.client.submitting.planning import load_batch
 
-    folder = load_batch(path, progress, skip_damaged=skip_damaged)
+    folder = load_batch(
+        path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
+    )
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")

@@ -40,6 +40,8 @@ from .data_set_statements import (
 from .short_texts import images_text
 
 _REASON_CHARACTERS_MAX: Final = 86
+_DIFFERENCES: Final = (ImageProblem.CHANGED, ImageProblem.ADDED, ImageProblem.MISPLACED, ImageProblem.MISSING)
+_DIFFERENCES_SHOWN_MAX: Final = 200
 _NO_FILES: Final = (
     "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
@@ -66,6 +68,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "registered": found.registered,
         "present": None if found.folder is None else found.present,
         "moved": found.moved,
+        "attachments": found.attachments,
         "excused": found.excused,
         "tried": found.tried,
         "reproduced": found.reproduced,
@@ -110,6 +113,7 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
     is_inexact = found.folder is not None and found.are_contents_proven and not found.is_exact
     proven = found_images_proven_briefly(found.proven) if is_inexact else _proven(found)
     lines = [f"VERIFIED: {_headline(found)}", *brief_proof_lines(found, proven=proven)]
+    lines += _list_lines(found)
     if is_inexact:
         lines.append(not_exact_line(found.added, _brief_reason(found)))
     if found.folder is None:
@@ -131,7 +135,18 @@ def _brief_reason(found: BatchAudit) -> str | None:
     return found.why_not_exact if len(found.why_not_exact or "") <= _REASON_CHARACTERS_MAX else None
 
 
+def _list_lines(found: BatchAudit) -> Iterator[str]:
+    """Yield what a file list confirms."""
+    if found.attachments is not None and not (found.problems or found.is_subset):
+        yield "Unchanged: every file has the path and the bytes that the author signed."
+    if count := found.attachments:
+        which = "1 attachment was" if count == 1 else f"{count:,} attachments were"
+        yield f"{which} compared by hash alone. Nothing is claimed about what they hold."
+
+
 def _completeness(found: BatchAudit) -> str:
+    if found.attachments is not None and not found.missing and ImageProblem.MISSING in found.problems:
+        return "Incomplete: attachments are missing."
     return completeness(
         present=found.registered - found.excused - found.missing,
         registered=found.registered,
@@ -155,7 +170,7 @@ def _headline(found: BatchAudit) -> str:
     for kind, count in counts.items():
         what = (
             images_text(count).replace("image", "file")
-            if kind is ImageProblem.FOREIGN
+            if kind is ImageProblem.FOREIGN or found.attachments is not None
             else images_text(count)
         )
         faults.append(f"{what} {'is' if count == 1 else 'are'} {kind}")
@@ -188,6 +203,7 @@ def _statements(found: BatchAudit) -> Iterator[str]:
     if found.are_contents_proven and not found.is_exact:
         yield f"Not exact: {printable_name(str(found.why_not_exact))}."
     yield from label_lines(found.labels)
+    yield from _list_lines(found)
     yield _completeness(found)
     if found.moved:
         yield f"Moved: {images_text(found.moved)} {'has' if found.moved == 1 else 'have'} another name or folder."
@@ -210,7 +226,11 @@ def _proven(found: BatchAudit) -> str | None:
 def _problem_rows(found: BatchAudit) -> Iterator[tuple[str, object]]:
     for problem, names in found.problems.items():
         is_said = problem in {ImageProblem.UNVOUCHED, ImageProblem.UNPROVEN} and len(names) == found.present
-        if not is_said and problem is not ImageProblem.RELABELLED:
+        if found.attachments is not None and problem in _DIFFERENCES:
+            yield problem.value, printable_name(", ".join(names[:_DIFFERENCES_SHOWN_MAX]))
+            if (more := len(names) - _DIFFERENCES_SHOWN_MAX) > 0:
+                yield problem.value, f"{more:,} more (--json lists all)"
+        elif not is_said and problem is not ImageProblem.RELABELLED:
             rest = " (--out lists all)" if len(names) > SHOWN_MAX else ""
             yield problem.value.replace("-", " "), names_text(names) + rest
     yield from cause_rows(found.causes)

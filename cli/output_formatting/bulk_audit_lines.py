@@ -54,10 +54,16 @@ class ResultRow:
     regenerated: bool | None = None
 
 
+_OF_LISTED_FILES: Final = frozenset({"changed", "added", "misplaced", "missing"})
+"""The problems that a file list shows, without an audit of the file."""
+
+
 def row_of(item: Audited) -> ResultRow:
     """Reduce an image's audit to its name, result and exit code."""
     if item.audit is not None:
         result = UNPROVEN if item.is_unproven else item.audit.result.value
+    elif item.problem is not None and item.problem in _OF_LISTED_FILES:
+        result = item.problem.result.value
     else:
         result = UNREADABLE if item.exit_code is ExitCode.USAGE else UNPROVEN
     return ResultRow(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.base.links import is_local_link
-from ...node.client.submitting.upload_result import UploadState
+from ...node.client.submitting.upload_result import ONLY_LIST_HELD, UploadState
 from ..common.output import columns, facts
 from .short_texts import author_text, images_text
 
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
+    from ...media.dataset.file_list import FolderSummary
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
 _LOCAL_LINK: Final = (
@@ -41,6 +42,7 @@ def brief_receipt_lines(
     """Return what became of a batch, by whom it is, and its link. `rows` are shown before the link."""
     is_public = receipt.publication == "published"
     has_files = not receipt.upload.failed and (receipt.upload.sent or receipt.can_regenerate)
+    has_files = has_files and not receipt.upload.lacks_attachments
     word = "PUBLISHED" if is_public and has_files else "REGISTERED"
     first = f"{word if receipt.confirmations else 'SUBMITTED'}: {images_text(receipt.images)}"
     first += "" if folder is None else f" from the folder {folder}"
@@ -48,7 +50,15 @@ def brief_receipt_lines(
     first += " (submitted before)" if receipt.is_resubmission else ""
     shown: list[tuple[str, object]] = [] if receipt.title is None else [("title", receipt.title)]
     shown += [("author", author_text(receipt.author, receipt.author_name)), *rows]
-    if is_public and not has_files and receipt.upload.files_state is UploadState.NOT_TAKEN:
+    shown += _folder_rows(receipt)
+    if receipt.upload.attachments == ONLY_LIST_HELD:
+        shown.append(
+            (
+                "files",
+                "not uploaded; to add the proof to your folder, run `facechain fetch LINK --out FOLDER`",
+            )
+        )
+    elif is_public and not has_files and receipt.upload.files_state is UploadState.NOT_TAKEN:
         shown.append(("files", "not uploaded, so the batch cannot be fetched"))
         shown.append(("cause", receipt.upload.skipped))
     elif is_public and not has_files:
@@ -63,6 +73,26 @@ def brief_receipt_lines(
     if is_public and receipt.link is not None and is_local_link(receipt.link):
         lines.insert(1, sentence(_LOCAL_LINK))  # scripts take the link from the last line
     return lines
+
+
+def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[tuple[str, object]]:
+    """Say what a published folder makes public besides its images."""
+    yield (
+        "public",
+        f"the path, size and hash of each file ({folder.files:,})"
+        + (", and the files" if is_uploaded else ""),
+    )
+    if folder.attachments:
+        more = folder.attachments - len(folder.examples)
+        names = ", ".join(folder.examples) + (f" and {more:,} more" if more else "")
+        yield "attached", f"{names} ({folder.attachment_bytes:,} bytes)"
+
+
+def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
+    if receipt.folder is not None:
+        yield from public_folder_rows(
+            receipt.folder, is_uploaded=receipt.upload.files_state is not UploadState.KEPT_BACK
+        )
 
 
 def _terms(receipt: SubmissionReceipt) -> str:
@@ -97,6 +127,9 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     yield "images held by the node", f"{upload.sent}{f' ({skipped})' if skipped else ''}"
     if upload.references is not None:
         yield "references held by the node", upload.references
+    yield from _folder_rows(receipt)
+    if upload.attachments is not None:
+        yield "attachments held by the node", "no" if upload.lacks_attachments else "yes"
     if upload.labels is not None:
         yield "labels held by the node", "yes" if upload.labels_state is UploadState.HELD else "no"
     if receipt.missing:

@@ -13,8 +13,13 @@ from ..common.submit_statement import Signing, receipt_json, receipt_lines, stat
     epilog=examples("facechain erase image.png --key alice --wait 1", "facechain erase 9d3e…01 --key admin"),
 )
 @click.argument("target", metavar="IMAGE|HASH|BATCH")
+@click.option(
+    "--attachments",
+    is_flag=True,
+    help="Delete only the batch's file list, attachments and published labels, and keep its images.",
+)
 @statement_options
-def erase(*, target: str, signing: Signing) -> None:
+def erase(*, target: str, signing: Signing, attachments: bool = False) -> None:
     """Delete the files of registered images from all nodes.
 
     Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
@@ -29,6 +34,9 @@ def erase(*, target: str, signing: Signing) -> None:
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
 
+    if attachments:
+        _erase_attachments(target, signing)
+        return
     wanted, outbox = signing.read_target(target), Outbox.of(signing.data_dir)
     author = signing.author()
     queued = queued_images(outbox, wanted)
@@ -57,3 +65,16 @@ def erase(*, target: str, signing: Signing) -> None:
             "its registration, by a marking client or by `facechain submit --resume`."
         )
     emit(content, as_json=signing.as_json, lines=lines)
+
+
+def _erase_attachments(target: str, signing: Signing) -> None:
+    from ...node.client.submitting.attachment_erasure import erase_attachments
+
+    wanted, author = signing.read_target(target), signing.author()
+    status = signing.ask(
+        lambda client: erase_attachments(
+            client, author, wanted, wait=signing.wait, timeout_seconds=signing.timeout
+        )
+    )
+    effect = "Each node deletes the batch's file list, attachments and labels when it has that block. The images stay."
+    emit(receipt_json(status), as_json=signing.as_json, lines=[*receipt_lines("erasure", status), "", effect])

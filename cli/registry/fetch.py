@@ -88,6 +88,9 @@ def fetch(
     Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
     The folder also gets the batch's proof file. To continue after a stop, or to update the folder, run the command again.
 
+    A folder that was published as it is arrives with its author's paths and files. If --out has those files already,
+    only the files facechain.* are added, and none of yours is replaced or deleted.
+
     The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
@@ -118,7 +121,11 @@ def fetch(
         lines=_lines(fetched, is_offline=proof is not None, verbose=verbose),
     )
     _say_limits(fetched, is_offline=proof is not None)
-    if fetched.missing:
+    if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
+        say(
+            "To get the missing files, try again later or with the author's node. If the author hands them out elsewhere, name their folder with --out."
+        )
+    elif fetched.missing:
         say("To get the missing images, run this command again later, or with another node.")
     elif fetched.is_complete and not as_json:
         check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
@@ -163,7 +170,9 @@ def _headline(fetched: FetchedBatch) -> str:
         state = "FAILED" if fetched.failed else fetched.registration.upper()
     elif len(fetched.withdrawn) == fetched.registered:
         state = "WITHDRAWN"
-    return f"{state}: {fetched.images:,} of {fetched.registered:,} registered images are in {fetched.path}"
+    count = fetched.attachments
+    attached = f", with {count:,} attachment{'' if count == 1 else 's'}" if count else ""
+    return f"{state}: {fetched.images:,} of {fetched.registered:,} registered images are in {fetched.path}{attached}"
 
 
 def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, object]]:
@@ -183,7 +192,11 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
             "from the seed" + ", because the node did not send them" * (not is_offline),
         ),
         ("left out", fetched.not_requested, "beyond --count"),
-        ("kept", fetched.kept, "from an earlier run"),
+        (
+            "kept",
+            fetched.kept,
+            "from an earlier run" if fetched.attachments is None else "that were there already",
+        ),
         ("other bytes", fetched.matched_by_pixels, "with the registered pixels, but not the registered file"),
         (
             "file hash only",
@@ -204,8 +217,8 @@ def _absent_images(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple
                 name,
                 f"{len(images):,}, according to the {'proof file' if is_offline else 'node'}: {join_names(images)}",
             )
-    if fetched.missing:
-        yield "missing", f"{len(fetched.missing):,}: {join_names(fetched.missing)}"
+    for missing in filter(None, (fetched.missing, fetched.missing_attachments)):
+        yield "missing", f"{len(missing):,}: {join_names(missing)}"
     for reason in dict.fromkeys(fetched.failed.values()):
         yield (
             "failed",
@@ -214,6 +227,8 @@ def _absent_images(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple
 
 
 def _labels(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:
+    if fetched.attachments is not None:  # they are in the author's own files
+        return
     yield "labels", plain(fetched.labels)
     if fetched.missing_labels:
         yield "missing labels", f"{plain(fetched.missing_labels)}, which only the author has"

@@ -48,6 +48,7 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing) -
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
     delete a file and keep its registration valid, use `facechain erase`.
     """
+    from ...node.client.submitting.attachment_erasure import attachment_warnings
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import plan_retractions, send_retractions
 
@@ -56,6 +57,9 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing) -
     payloads = signing.ask(
         lambda client: plan_retractions(client, outbox, wanted, key=public, record=record, reason=reason)
     )
+    named = [(payload.target, payload.record) for payload in payloads]
+    for warning in signing.ask(lambda client: attachment_warnings(client, wanted, named, is_erasure=False)):
+        say(f"warning: {warning}")
     author = signing.author()
     with bars() as progress:
         if wait:

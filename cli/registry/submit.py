@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypedDict
 
 import click
 
@@ -11,6 +13,7 @@ from ..common.declared_model_options import model_options
 from ..common.final_wait import Wait, await_final, final_wait_options
 from ..common.key_files_and_passphrases import default_key
 from ..common.options import (
+    ListOption,
     LongNameOption,
     api_option,
     data_dir_option,
@@ -25,7 +28,7 @@ from ..common.submit_image_batch import SubmissionTarget, read_folder, submit_ba
 from ..common.submit_options import title_option, verbose_receipt_option
 from ..errors import UsageError
 from ..help_pages import USUAL, SectionedCommand
-from ..output_formatting.submission import receipt_lines
+from ..output_formatting.submission import public_folder_rows, receipt_lines
 from .resume_submissions import resume_all
 
 if TYPE_CHECKING:
@@ -50,6 +53,7 @@ __all__ = (
     cls=SectionedCommand,
     sections={
         USUAL: ["--batch", "--title", "--key", "--wait", "--resume", "--dry-run", "--skip-damaged"],
+        "Your own data set": ["--publish-folder", "--attach", "--terms"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
         "Node": ["--api", "--timeout", "--passphrase-file", "--verbose"],
@@ -57,11 +61,29 @@ __all__ = (
     epilog=examples(
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
+        "facechain submit --batch our-faces/ --publish-folder --attach masks --terms 'CC BY 4.0'",
         "facechain submit --resume",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
 @title_option
+@click.option(
+    "--publish-folder",
+    is_flag=True,
+    help="Publish the folder as it is: also its paths, and its files that are no images. Hidden files stay out.",
+)
+@click.option(
+    "--attach",
+    cls=ListOption,
+    metavar="PATTERN",
+    help="With --publish-folder: publish these images without registering them, such as 'masks' or '*_seg.png'. Repeatable.",
+)
+@click.option(
+    "--terms",
+    cls=LongNameOption,
+    metavar="TEXT",
+    help="Terms of use of the images, in one line. They go on the chain.",
+)
 @click.option(
     "--resume",
     is_flag=True,
@@ -95,8 +117,8 @@ __all__ = (
 @click.option(
     "--no-objects",
     is_flag=True,
-    help="Upload nothing, but let anyone who has the files publish them. With --unpublished, keep back the "
-    "small copies with which your node would confirm visual matches.",
+    help="Upload nothing but a file list, and let anyone who has the files publish them. With --unpublished, "
+    "keep back the small copies with which your node would confirm visual matches.",
 )
 @click.option(
     "--dry-run",
@@ -128,6 +150,9 @@ def submit(
     wait: int,
     as_json: bool,
     title: str | None = None,
+    terms: str | None = None,
+    publish_folder: bool = False,
+    attach: tuple[str, ...] = (),
     verbose: bool = False,
 ) -> None:
     """Register a batch of images on the chain.
@@ -141,37 +166,68 @@ def submit(
 
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
-    _check_mode(batch, resume=resume, dry_run=dry_run, model=model, title=title)
+    options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
+    options |= {"upload": not no_objects, "model": model, "title": title, "terms": terms}
+    reading = _Reading(skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
+    _check_mode(batch, options, reading, resume=resume, dry_run=dry_run)
     if batch is None:
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
-        return
-    if dry_run:
-        options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
-        options |= {"upload": not no_objects, "model": model, "title": title}
-        _emit_plan(_plan(batch, target, options, skip_damaged=skip_damaged), as_json=as_json)
-        return
+    elif dry_run:
+        _emit_plan(_plan(batch, target, options, reading), is_uploaded=not no_objects, as_json=as_json)
+    else:
+        options |= {"encrypt": encrypt, "wait": wait}
+        _send(batch, key, target, options, reading, show=partial(_emit, as_json=as_json, verbose=verbose))
+
+
+class _Reading(TypedDict):
+    """The options that say how a folder is read."""
+
+    skip_damaged: bool
+    publish_folder: bool
+    attach: tuple[str, ...]
+
+
+def _send(
+    batch: Path,
+    key: str | None,
+    target: SubmissionTarget,
+    options: DraftOptions,
+    reading: _Reading,
+    *,
+    show: Callable[[SubmissionReceipt], object],
+) -> None:
     submitted = submit_batch_folder(
         batch,
         key=default_key(target.data_dir) if key is None else key,
         target=target,
-        wait=int(wait),
-        private=private,
-        encrypt=encrypt,
-        unpublished=unpublished,
-        with_objects=not no_objects,
-        skip_damaged=skip_damaged,
-        model=model,
-        title=title,
-        on_receipt=lambda receipt: _emit(receipt, as_json=as_json, verbose=verbose),
+        wait=int(options["wait"]),
+        private=options["private"],
+        encrypt=options["encrypt"],
+        unpublished=options["unpublished"],
+        with_objects=options["upload"],
+        model=options["model"],
+        title=options["title"],
+        terms=options["terms"],
+        on_receipt=show,
+        **reading,
     )
-    if wait is Wait.FINAL:
+    if options["wait"] is Wait.FINAL:
         await_final(target, [submitted])
 
 
 def _check_mode(
-    batch: Path | None, *, resume: bool, dry_run: bool, model: Model | None, title: str | None
+    batch: Path | None, options: DraftOptions, reading: _Reading, *, resume: bool, dry_run: bool
 ) -> None:
-    """Require exactly one of --batch and --resume, and reject the options that --resume cannot use."""
+    """Require exactly one of --batch and --resume, and reject the options that do not go together."""
+    from ...node.client.submitting.planning import check_folder_is_public
+
+    check_folder_is_public(
+        publish_folder=reading["publish_folder"], is_withheld=options["private"] or options["unpublished"]
+    )
+    if resume and (reading["publish_folder"] or reading["attach"]):
+        raise UsageError(
+            "--publish-folder and --attach cannot be used with --resume: a batch keeps its file list"
+        )
     if resume == (batch is not None):
         raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
     if resume and dry_run:
@@ -179,25 +235,25 @@ def _check_mode(
             "--dry-run cannot be used with --resume",
             advice="to see what would be sent, run `facechain outbox list`",
         )
-    for name, value in (("model", model), ("title", title)):
-        if resume and value is not None:
+    for name in ("model", "title", "terms"):
+        if resume and options.get(name) is not None:
             raise UsageError(
                 f"--{name} cannot be used with --resume: a batch in the outbox keeps the {name} that it has"
             )
 
 
-def _plan(batch: Path, target: SubmissionTarget, options: DraftOptions, *, skip_damaged: bool) -> BatchPlan:
+def _plan(batch: Path, target: SubmissionTarget, options: DraftOptions, reading: _Reading) -> BatchPlan:
     from ...node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
-        folder = read_folder(batch, progress, skip_damaged=skip_damaged)
+        folder = read_folder(batch, progress, **reading)
     folder, draft = draft_batch(folder, **options)
     for warning in folder.warnings:
         say(f"warning: {warning}")
     return plan_batch(folder, draft, _genesis(target))
 
 
-def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
+def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
     content = plan.to_json()
     sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
     shown = {
@@ -205,8 +261,11 @@ def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
         "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
         "parts": len(plan.parts),
         "title": plan.title or "none",
+        "terms": plan.terms or "not stated",
     }
-    for name in ("width", "height", "left_out", "warnings"):
+    if plan.folder is not None:
+        shown |= public_folder_rows(plan.folder, is_uploaded=is_uploaded)
+    for name in ("width", "height", "left_out", "warnings", "folder"):
         del shown[name]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 

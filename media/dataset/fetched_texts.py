@@ -69,6 +69,11 @@ def registration_of(batch: RegisteredBatch, link: str | None = None) -> FolderRe
     )
 
 
+def listed_registration(batch: RegisteredBatch, link: str | None) -> FolderRegistration:
+    """Return what an author's own tree says about its batch. It has no texts of ours, and so no writer."""
+    return replace(registration_of(batch, link), writer=None)
+
+
 def image_file_name(stem: str, data: bytes) -> str:
     """Return the name in `images/` of a file that starts with `data`."""
     found = format_of(data) or JPEG

@@ -16,6 +16,7 @@ from typing import Final
 from ..errors import FileRejected
 from ..files.file_names import is_system_file
 from ..files.file_sources import Source, read_path
+from ..files.listed_paths import listed_folders
 from .batch_file import FILE_BYTES_MAX, starts_as_json
 
 IMAGES: Final = "images"
@@ -79,6 +80,8 @@ class BatchLocation:
     prefix: str
     """The folder's path with a final slash, or "" if it is the source itself."""
     is_produced: bool
+    is_listed: bool = False
+    """Whether it is an author's own tree, in which only the files `facechain.*` are ours."""
     is_certain: bool = field(default=True, compare=False)
     """False if its only sign is a `batch.json` that is no JSON, which may as well be another program's."""
 
@@ -93,6 +96,14 @@ def find_batches(source: Source) -> tuple[BatchLocation, ...]:
         for prefix in sorted(prefixes)
     )
     return tuple(filter(None, found))
+
+
+def find_audited_batches(source: Source) -> tuple[BatchLocation, ...]:
+    """Return the outermost folders that are certainly batch folders, including those with a file list."""
+    found = {batch.prefix: batch for batch in find_batches(source) if batch.is_certain}
+    for prefix in listed_folders(source.names):
+        found[prefix] = BatchLocation(prefix=prefix, is_produced=False, is_listed=True)
+    return outermost(found.values())
 
 
 def batch_at(folder: Path) -> BatchLocation | None:

@@ -15,8 +15,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ...consensus.base.hashing import sha256
 from ..errors import FileRejected
+from .attachments import RecordedFile as RecordedFile  # noqa: PLC0414 - released here
 from .layout import PUBLISHED_LABELS_FILE
 from .table import TABLE_BYTES_MAX
 
@@ -31,36 +31,6 @@ NESTING_MAX: Final = 16
 
 _FILE_KEY: Final = re.compile(r"file_names?$")
 """Matches the names whose values `datasets` opens as files, at any depth."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RecordedFile:
-    """What a clustering stage records about the file."""
-
-    digest: bytes
-    size_bytes: int
-
-    @classmethod
-    def of(cls, data: bytes) -> Self:
-        return cls(digest=sha256(data), size_bytes=len(data))
-
-    @classmethod
-    def in_stage(cls, details: Iterable[tuple[str, str]]) -> Self | None:
-        """Read a stage's details. Return None if they name no file, or are malformed."""
-        stated = dict(details)
-        digest, size = stated.get(HASH_DETAIL, ""), stated.get(SIZE_DETAIL, "")
-        if re.fullmatch("[0-9a-f]{64}", digest) and re.fullmatch("[0-9]{1,18}", size):
-            return cls(digest=bytes.fromhex(digest), size_bytes=int(size))
-        return None
-
-    def details(self) -> dict[str, str]:
-        """Return the details with which a stage records the file."""
-        return {HASH_DETAIL: self.digest.hex(), SIZE_DETAIL: str(self.size_bytes)}
-
-    def original(self, data: bytes) -> bytes | None:
-        """Return the recorded file if `data` is that file, possibly with the line end that git gives it on Windows."""
-        forms = (data, data.replace(b"\r\n", b"\n"))
-        return next((form for form in forms if self.of(form) == self), None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,7 +98,9 @@ class PublishedLabels:
             ),
         ):
             if size > limit:
-                raise FileRejected(f"{what} take {size:,} bytes, and the limit is {limit:,}")
+                raise FileRejected(
+                    f"{what} take {size:,} bytes, and the limit is {limit:,}; `facechain submit --publish-folder` publishes larger tables"
+                )
 
 
 def _is_table(columns: Sequence[object], rows: Iterable[object]) -> bool:

@@ -25,6 +25,7 @@ from ..errors import FileRejected, MissingPackageError
 from ..files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
 from ..files.file_sources import HEAD_BYTES, StreamSource, link_error, read_path, unreadable
 from ..files.image_finder import LeftOut, is_folder_or_archive
+from ..files.listed_paths import OWN_PROOF
 from ..files.nested_archives import is_tar_file, open_everything
 from ..files.tar_archive import TAR_SUFFIXES
 from ..files.text_decoding import decode_text
@@ -45,7 +46,7 @@ from .label_tables import (
     read_sidecar,
     sidecar_names,
 )
-from .layout import IMAGES, BatchLocation, find_batches, outermost
+from .layout import IMAGES, BatchLocation, find_audited_batches
 from .table import TABLE_BYTES_MAX
 
 SIDECAR_BYTES_MAX: Final = 2**24
@@ -121,6 +122,9 @@ class Contents:
         closed = data_set.source.litter
         self._closed = [name.removeprefix(self._prefix) for name in closed if name.startswith(self._prefix)]
         self.location = location
+        self.is_listed = location is not None and location.is_listed
+        """Whether a file list says what each file is, so that `scan` does nothing."""
+        self._listed = tuple(batch.prefix for batch in data_set.batches if batch.is_listed)
         self.is_whole_folder = not self._prefix and data_set.path.is_dir()
         """Whether these contents are at the top of a folder that the user named."""
         self._sidecars: set[str] = set()
@@ -177,10 +181,13 @@ class Contents:
     def proof_files(self) -> list[str]:
         """Return the names of the visible proof files of batches, and of pointers in their place."""
         names = (name for name in self.names if name.endswith(".fcproof") and not is_system_file(name))
-        heads = {name: self._head(name) for name in names}
+        heads = {name: self._head(name) for name in names if not self._is_attached(self._prefix + name)}
         return [
             name for name, head in heads.items() if is_batch_proof(head) or why_unreadable(head) == POINTER
         ]
+
+    def _is_attached(self, proof: str) -> bool:
+        return proof.startswith(self._listed) and proof.removesuffix(OWN_PROOF) not in self._listed
 
     def visible_names(self) -> Iterator[str]:
         """Yield the names of the files that are not hidden."""
@@ -222,6 +229,8 @@ class Contents:
         Raises:
             MissingPackageError: the images are in tables, and `pyarrow` is not installed.
         """
+        if self.is_listed:
+            return
         if not self._is_scanned:
             self._is_scanned = True
             self._read_tables(self._sort_files())
@@ -303,7 +312,7 @@ class Contents:
                 self.unopened[name] = str(error)
             return FileKind.IMAGE if is_visible else FileKind.UNKNOWN
         try:
-            with self._open(name) as file:
+            with self.open(name) as file:
                 return kind_of(name, file)
         except FileRejected:
             # A link to a folder could lead to images. Pipes and broken links lead nowhere.
@@ -324,13 +333,14 @@ class Contents:
         if self.location is None or not self.location.is_produced:
             return False
         if name in _RECORD_SIZES:
-            with suppress(FileRejected), self._open(name) as file:
+            with suppress(FileRejected), self.open(name) as file:
                 return file.seek(0, os.SEEK_END) % _RECORD_SIZES[name] == 0
         return name == f"{layout.CLUSTERING_FOLDER}/{layout.CLUSTERS_FILE}" and self._head(name).startswith(
             b'{"', 8
         )
 
-    def _open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+    def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        """Open a file as a seekable stream. Raise FileRejected if it cannot be read."""
         return self._source.open(self._prefix + name)
 
     def _head(self, name: str) -> bytes:
@@ -341,7 +351,7 @@ class Contents:
     def _open_columnar(self, name: str) -> None:
         what = self.subject_prefix + name
         try:
-            with self._open(name) as file:
+            with self.open(name) as file:
                 if (self.path / name).is_file() or self.path.name == name:
                     self._budget.add_outer(file.seek(0, os.SEEK_END))
                 found = describe_columnar(file, what)
@@ -428,7 +438,7 @@ class Contents:
 
     def _entries_in(self, name: str) -> Iterator[Entry]:
         table = LabelTable(name=name, holds_images=True, has_structures=True)
-        with self._open(name) as file:
+        with self.open(name) as file:
             for number, row in enumerate(read_rows(file, self.subject_prefix + name, self._budget), 1):
                 table.columns.update(dict.fromkeys(row.labels))
                 yield from self._entries_of_row(f"{name}/row {number}", table, row)
@@ -473,7 +483,7 @@ class DataSet:
         self.subject_prefix = (
             str(path).removesuffix(path.name) if isinstance(source, _OneFile) else f"{path}/"
         )
-        self.batches = outermost([batch for batch in find_batches(source) if batch.is_certain])
+        self.batches = find_audited_batches(source)
         """The batch folders. One that is inside another counts as files of that one."""
 
     def divide(self, batches: Sequence[BatchLocation]) -> tuple[list[Contents], Contents]:

@@ -38,9 +38,9 @@ class FolderRegistration:
     """The link from which the folder was fetched. Use it only through `checked_link`."""
 
 
-def write_registration(folder: Path, registration: FolderRegistration) -> None:
-    """Write or replace a folder's `registration.json`."""
-    write_file(folder / REGISTRATION_FILE, encode_registration(registration))
+def write_registration(folder: Path, registration: FolderRegistration, name: str = REGISTRATION_FILE) -> None:
+    """Write or replace a folder's registration file."""
+    write_file(folder / name, encode_registration(registration))
 
 
 def encode_registration(registration: FolderRegistration) -> bytes:
@@ -60,13 +60,13 @@ def encode_registration(registration: FolderRegistration) -> bytes:
     return json.dumps(stated, sort_keys=True, separators=(",", ":")).encode() + b"\n"
 
 
-def read_registration(folder: Path) -> FolderRegistration | None:
+def read_registration(folder: Path, name: str = REGISTRATION_FILE) -> FolderRegistration | None:
     """Return what a folder says about its registration, or None if it has no such file of facechain's.
 
     Raises:
         FileRejected: the file is damaged, or has a later format.
     """
-    path = folder / REGISTRATION_FILE
+    path = folder / name
     try:
         text = read_text(path, FILE_BYTES_MAX)
     except FileRejected:  # another program's file of this name

@@ -12,7 +12,7 @@ from __future__ import annotations
 import struct
 import time
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 SIZE_LIMIT: Final = 0xFFFF_FFFF
@@ -23,6 +23,7 @@ _STORED: Final = 0
 _DEFLATED: Final = 8
 _VERSION: Final = 20
 _VERSION_64: Final = 45
+_UTF_8_NAME: Final = 0x800
 _MADE_ON_UNIX: Final = 3 << 8
 _FILE_MODE: Final = 0o100644 << 16
 _FIRST_SECOND, _LAST_SECOND = 315_532_800, 4_354_819_199
@@ -48,7 +49,7 @@ class DeflatedFile:
 
 
 class ZipStream:
-    """Returns the bytes of an archive in order. Names are in ASCII, and each file has less than 4 GiB."""
+    """Returns the bytes of an archive in order. Each file has less than 4 GiB."""
 
     def __init__(self, time_ms: int) -> None:
         """All files get the time `time_ms`, in UTC."""
@@ -60,23 +61,32 @@ class ZipStream:
 
     def add(self, name: str, data: bytes) -> bytes:
         """Return the entry of a file that is stored as it is."""
-        return self._entry(name, _STORED, data, zlib.crc32(data), len(data))
+        return self._header(name, _STORED, len(data), zlib.crc32(data), len(data)) + data
+
+    def add_pieces(self, name: str, read: Callable[[], Iterable[bytes]]) -> Iterator[bytes]:
+        """Yield the entry of a large file. It is read twice, because its checksum comes first."""
+        crc = size_bytes = 0
+        for piece in read():
+            crc, size_bytes = zlib.crc32(piece, crc), size_bytes + len(piece)
+        yield self._header(name, _STORED, size_bytes, crc, size_bytes)
+        yield from read()
 
     def add_deflated(self, name: str, file: DeflatedFile) -> bytes:
         """Return the entry of a compressed file."""
-        return self._entry(name, _DEFLATED, file.finish(), file.crc, file.size_bytes)
+        packed = file.finish()
+        return self._header(name, _DEFLATED, len(packed), file.crc, file.size_bytes) + packed
 
-    def _entry(self, name: str, method: int, packed: bytes, crc: int, size_bytes: int) -> bytes:
-        path, is_far = name.encode("ascii"), self._offset >= SIZE_LIMIT
-        fields = _ENTRY.pack(0, method, self._time, self._date, crc, len(packed), size_bytes, len(path))
+    def _header(self, name: str, method: int, packed_bytes: int, crc: int, size_bytes: int) -> bytes:
+        path, is_far, flags = name.encode(), self._offset >= SIZE_LIMIT, 0 if name.isascii() else _UTF_8_NAME
+        fields = _ENTRY.pack(flags, method, self._time, self._date, crc, packed_bytes, size_bytes, len(path))
         version = _VERSION_64 if is_far else _VERSION
         extra = struct.pack("<HHQ", 1, 8, self._offset) if is_far else b""
         self._directory += b"PK\1\2" + struct.pack("<HH", _MADE_ON_UNIX | version, version) + fields
         self._directory += struct.pack("<HHHHII", len(extra), 0, 0, 0, _FILE_MODE, _short(self._offset))
         self._directory += path + extra
-        entry = b"".join((b"PK\3\4", struct.pack("<H", version), fields, b"\0\0", path, packed))
-        self._count, self._offset = self._count + 1, self._offset + len(entry)
-        return entry
+        header = b"".join((b"PK\3\4", struct.pack("<H", version), fields, b"\0\0", path))
+        self._count, self._offset = self._count + 1, self._offset + len(header) + packed_bytes
+        return header
 
     def finish(self) -> Iterator[bytes]:
         """Yield the directory, which ends the archive."""

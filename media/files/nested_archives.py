@@ -31,6 +31,7 @@ from .file_sources import (
     check_count,
     unreadable,
 )
+from .listed_paths import listed_folders
 from .tar_archive import BLOCK_BYTES, GZIP_START, TAR_SUFFIXES, TarSource, is_tar
 from .unreadable_forms import POINTER, why_unreadable
 from .zip_archive import (
@@ -253,6 +254,9 @@ class _ArchiveOpener:
             if (is_archive_name(name) and not _is_really_an_image(source, name))
             or (self.everything and _is_tar_member(source, name))
         ]
+        if names and self.everything:  # in a folder with a file list, an archive is a file like any other
+            listed = tuple(listed_folders(source.names))
+            names = [name for name in names if not name.startswith(listed)]
         if names and depth == MAX_NESTING:
             raise self.error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE

@@ -134,6 +134,11 @@ def write_unnamed(folder: str, path: Path | str, mode: int, write: Callable[[str
     return True
 
 
+def is_valid_on_windows(name: str) -> bool:
+    """Return whether Windows allows this name for a file or a folder."""
+    return re.search(_INVALID_ON_WINDOWS, name) is None
+
+
 def valid_file_name(name: str) -> str:
     """Return a name that a file can have on this system. On Windows, `_` replaces each forbidden character.
 

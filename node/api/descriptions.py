@@ -104,6 +104,17 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "Compare it with `published_labels_sha256` in the batch's clustering stage.",
     "put_batch_labels": "`id` is that of the batch's first part. The file must have the recorded SHA-256 and size, and "
     "at most 16 MiB. It counts against `uploaded_images_mib`. The node deletes it when an image of the batch is erased.",
+    "get_attachment": "`id` is that of any part. The file is sent as a download, and is not requested from peers. "
+    "Compare it with its hash. Without `offset`, a file of 4 MiB or more counts against `downloads_at_once`.",
+    "put_attachment": "`id` is that of the batch's first part. Upload the file list before the files on it, and the "
+    "pieces in order. The last piece is refused unless the whole file has its hash. Files count against "
+    "`uploaded_images_mib`. An erased, withdrawn, hidden or unpublished image gets 403 `image-withheld`.",
+    "post_attachments": "`refused` has the hashes of the erased, withdrawn, hidden or unpublished images.",
+    "post_missing_attachments": "`missing` maps each hash to the offset at which its upload continues. The other files "
+    "were checked, and are on disk. The node takes a file from another batch if that has the same author or hands it "
+    "out. The files may have 2 GiB in all.",
+    "post_download_attachments": "A file has the length 0 if this node does not have or serve it, or if the files "
+    "would exceed 4 MiB with it.",
     "post_objects": "Takes up to 16,384 files in a body of at most 24 MiB. The lengths are big-endian. At the first "
     "file that is refused, the request ends with the error that `PUT` would give. The files before it are kept.",
     "post_missing_objects": "Returns the hashes of the files that have not been uploaded to this node. Use it to "

@@ -67,6 +67,7 @@ OPEN_POSTS: Final = frozenset(
     {
         *("/audit", "/detect", "/v1/detect", "/v1/evidence", "/v1/look-ups"),
         *("/v1/matches/byBinding", "/v1/matches/byContent", "/v1/objects/download"),
+        "/v1/batches/{id}/attachments/download",
     }
 )
 """POST routes that change nothing, and therefore need only read access."""
@@ -78,7 +79,7 @@ def _check_access(request: web.Request, context: ApiContext) -> None:
     if (method, _route_name(request)) in ADMIN_ROUTES:
         context.config.admin.check(request, context.config.tokens)
         return
-    is_read = method in PAGE_METHODS or request.path in OPEN_POSTS
+    is_read = method in PAGE_METHODS or request.path in OPEN_POSTS or _route_name(request) in OPEN_POSTS
     is_open = method in OPEN_METHODS or request.path in OPEN_PATHS
     if is_open or (is_read and not context.config.read_token):
         return

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from ...media.dataset.attachments import ATTACHMENT_BYTES_MAX
 from ..wire.limits import BAN_SECONDS
 from .base.limits import (
     BAN_SECONDS_MAX,
@@ -21,10 +22,10 @@ from .base.limits import (
     STAGES_PER_PAGE_MAX,
 )
 from .base.route_types import Access, Handler, Query, Route
+from .handlers import attachments, faces
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
 from .handlers import c2pa_manifest_search as bindings
-from .handlers import faces
 from .handlers import mark_and_register_upload as marked
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
@@ -37,7 +38,6 @@ from .handlers.data_set_handlers import PREFIX, get_batch_ids, get_data_sets
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .handlers.parse_fingerprints_and_watermarks import ALGORITHMS
-from .handlers.published_labels import get_batch_labels, put_batch_labels
 from .handlers.upload_policy import post_references
 from .views.batch_listings import STEPS
 
@@ -226,7 +226,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     ),
     _get(
         "/v1/batches/{id}/labels",
-        get_batch_labels,
+        attachments.get_batch_labels,
         "The file of labels that a batch's author has published, if it was uploaded to this node",
         answers=(OCTETS,),
         errors=(404, 410),
@@ -234,12 +234,66 @@ ROUTES: Final[tuple[Route, ...]] = (
     Route(
         method="PUT",
         path="/v1/batches/{id}/labels",
-        handler=put_batch_labels,
+        handler=attachments.put_batch_labels,
         summary="Upload the file of labels that the clustering stage of a registered or pending batch records",
         access=Access.WRITE,
         takes=(OCTETS,),
         statuses=(200, 201),
         errors=(403, 404, 408, 410, 413, 422, 507),
+    ),
+    _get(
+        "/v1/batches/{id}/attachments/{hash}",
+        attachments.get_attachment,
+        "A batch's file list or one of its attachments, if it was uploaded to this node",
+        query=(
+            Query(
+                name="offset", about="send only up to 4 MiB, from this byte on", maximum=ATTACHMENT_BYTES_MAX
+            ),
+        ),
+        answers=(OCTETS,),
+        errors=(403, 404, 410),
+    ),
+    Route(
+        method="PUT",
+        path="/v1/batches/{id}/attachments/{hash}",
+        handler=attachments.put_attachment,
+        summary="Upload a batch's file list or one of its attachments, or a piece of it",
+        access=Access.WRITE,
+        query=(
+            Query(name="offset", about="position of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),
+            Query(
+                name="size", about="size of the whole file; default: the body's", maximum=ATTACHMENT_BYTES_MAX
+            ),
+        ),
+        takes=(OCTETS,),
+        errors=(403, 404, 408, 409, 410, 413, 422, 507),
+    ),
+    Route(
+        method="POST",
+        path="/v1/batches/{id}/attachments",
+        handler=attachments.post_attachments,
+        summary="Upload up to 1,024 attachments of up to 4 MiB, each preceded by its length as u32",
+        access=Access.WRITE,
+        takes=(OCTETS,),
+        errors=(404, 408, 410, 413, 422, 507),
+    ),
+    Route(
+        method="POST",
+        path="/v1/batches/{id}/attachments/missing",
+        handler=attachments.post_missing_attachments,
+        summary="Which of up to 1,024 attachments (32 bytes of hash and the size as u64) must be uploaded",
+        access=Access.WRITE,
+        takes=(OCTETS,),
+        errors=(404, 408, 410, 413, 422, 507),
+    ),
+    Route(
+        method="POST",
+        path="/v1/batches/{id}/attachments/download",
+        handler=attachments.post_download_attachments,
+        summary="The attachments with up to 1,024 hashes (32 bytes each), each preceded by its length as u32",
+        answers=(OCTETS,),
+        takes=(OCTETS,),
+        errors=(404, 408, 410, 413, 415),
     ),
     _get(
         "/v1/batches/{id}/grants",

@@ -1,4 +1,4 @@
-"""Deletes uploaded images and labels whose batch never reached the chain or has left it, to free the space for uploads.
+"""Deletes uploaded images and attachments whose batch never reached the chain or has left it, to free their space.
 
 An upload may be the only copy, so deletion is cautious. Its age is measured by the tip's timestamp instead of
 the clock, and a node that is catching up deletes nothing. A file must be unregistered in two consecutive
@@ -13,6 +13,7 @@ from itertools import cycle
 from typing import Final
 
 from ...consensus.payloads import ImageBatch
+from ..image_store.attachment_status import DueDeletion
 from ..image_store.label_status import parts_of
 from .base.chain_snapshot import ChainSnapshot
 from .base.image_file_storage import ImageFileStore
@@ -40,7 +41,7 @@ async def sweep_uploads(context: ApiContext, objects: ImageFileStore) -> None:
             if removed := await sweep_part(context, objects, first, suspects):
                 log.info("deleted %d uploaded images that no batch registers", removed)
             if removed := await sweep_labels(context, objects, first, label_suspects):
-                log.info("deleted the labels of %d batches that are erased or not on the chain", removed)
+                log.info("deleted attached files of %d batches that are erased or not on the chain", removed)
         except Exception:
             log.exception("could not look for uploaded images that no batch registers")
 
@@ -78,24 +79,27 @@ async def sweep_part(
 async def sweep_labels(
     context: ApiContext, objects: ImageFileStore, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
-    """Do for published labels what `sweep_part` does for images. `first` is the first byte of their batches' ids.
+    """Do for attached files what `sweep_part` does for images. `first` is the first byte of their batches' ids.
 
-    It also deletes those of a batch with an erased image, whose parts a restored node may have learned of only later.
+    It also applies erasures to a batch whose parts a restored node may have learned of only later.
     """
-    before, labels = suspects.pop(first, set()), objects.files.labels
+    before, attached = suspects.pop(first, set()), objects.files.attached
     if context.node.status().syncing:
         return 0
-    held = {batch for batch in await context.reader.run(labels.batches) if batch[0] == first}
+    held = {batch for batch in await context.reader.run(attached.batches) if batch[0] == first}
     held = {batch for batch in held if context.node.pool.get_by_id(batch) is None}
+    if not held:
+        return 0
 
-    def sweep(snapshot: ChainSnapshot) -> int:
+    def find(snapshot: ChainSnapshot) -> tuple[set[bytes], list[DueDeletion]]:
         chain = snapshot.chain
-        old = held.intersection(labels.written_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS))
-        stray = {batch for batch in old if chain.place_of(batch) is None}
-        erased = {
-            batch for batch in held if any(map(chain.erasures_of, parts_of(chain, snapshot.catalogue, batch)))
-        }
-        suspects[first] = stray - before
-        return labels.remove(stray & before | erased)
+        old = held.intersection(attached.written_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS))
+        groups = (parts_of(chain, snapshot.catalogue, batch) for batch in held)
+        erased = [DueDeletion.read(chain, parts) for parts in groups if any(map(chain.erasures_of, parts))]
+        return {batch for batch in old if chain.place_of(batch) is None}, erased
 
-    return await context.reader.view(sweep) if held else 0
+    stray, due = await context.reader.view(find)
+    suspects[first] = stray - before
+    return await context.reader.transfer(
+        lambda: attached.remove(stray & before) + sum(item.carry_out(attached) for item in due)
+    )

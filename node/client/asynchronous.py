@@ -11,6 +11,7 @@ import os
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
@@ -37,6 +38,8 @@ from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
 from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from ...consensus.base.signing import LedgerKey
     from ...media.dataset.link import BatchLink
     from ...media.files.image_finder import LeftOut
@@ -58,6 +61,7 @@ if TYPE_CHECKING:
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
+    from .submitting.planning import DraftOptions
     from .submitting.submitter import DeliveryOptions, ResumedBatch
 
 PATIENCE_SECONDS: Final = 60.0
@@ -458,6 +462,9 @@ class AsyncNodeClient:
         skip_damaged: bool = False,
         model: Model | str | None = None,
         title: str | None = None,
+        terms: str | None = None,
+        publish_folder: bool = False,
+        attach: Sequence[str] = (),
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
@@ -483,27 +490,26 @@ class AsyncNodeClient:
                 name.
             title: a name for the batch, of at most 100 characters. It is public for ever, also for a private
                 batch. Default: the one that a produced folder has, or none.
+            terms: the images' terms of use, in one line.
+            publish_folder: also publish the folder's paths, and its files that are no images.
+            attach: with `publish_folder`, patterns for the images that are published without being registered.
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
         from .submitting.submitter import submit_batch
 
-        return await submit_batch(
-            self.api,
-            self._outbox(),
-            await in_thread(load_batch, images, on_progress, skip_damaged=skip_damaged),
-            lambda: key,
-            {"timeout_seconds": timeout_seconds, "on_progress": on_progress},
-            author=key.public,
-            network=self._trusted,
-            wait=wait,
-            private=private,
-            encrypt=encrypt,
-            unpublished=unpublished,
-            upload=upload,
-            model=model,
-            title=title,
-        )
+        read = partial(load_batch, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
+        folder = await in_thread(read, images, on_progress)
+        options: DraftOptions = {
+            "author": key.public,
+            "network": self._trusted,
+            "wait": wait,
+            "upload": upload,
+        }
+        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished}
+        options |= {"model": model, "title": title, "terms": terms}
+        delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": on_progress}
+        return await submit_batch(self.api, self._outbox(), folder, lambda: key, delivery, **options)
 
     async def dry_run(
         self,
@@ -516,12 +522,22 @@ class AsyncNodeClient:
         skip_damaged: bool = False,
         model: Model | str | None = None,
         title: str | None = None,
+        terms: str | None = None,
+        publish_folder: bool = False,
+        attach: Sequence[str] = (),
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
         The only request to the node is for the network's genesis file.
         """
-        folder = await in_thread(load_batch, images, lambda *_: None, skip_damaged=skip_damaged)
+        folder = await in_thread(
+            load_batch,
+            images,
+            lambda *_: None,
+            skip_damaged=skip_damaged,
+            publish_folder=publish_folder,
+            attach=attach,
+        )
         folder, draft = draft_batch(
             folder,
             private=private,
@@ -530,6 +546,7 @@ class AsyncNodeClient:
             upload=upload,
             model=model,
             title=title,
+            terms=terms,
         )
         return await in_thread(plan_batch, folder, draft, await self.api.genesis())
 
@@ -629,6 +646,20 @@ class AsyncNodeClient:
             wait=wait,
             timeout_seconds=timeout_seconds,
             queued=queued,
+        )
+
+    async def erase_attachments(
+        self, batch: Id, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> StatementStatus:
+        """Make nodes permanently delete a batch's file list, attachments and published labels. Its images stay.
+
+        `key` must be the key that registered the batch, or an administrator's.
+        """
+        from .submitting.attachment_erasure import erase_attachments
+
+        author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
+        return await erase_attachments(
+            self.api, author, read_target(batch), wait=wait, timeout_seconds=timeout_seconds
         )
 
     async def grant_view(

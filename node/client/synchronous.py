@@ -64,6 +64,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     wait = blocking(AsyncNodeClient.wait)
     retract = blocking(AsyncNodeClient.retract)
     erase = blocking(AsyncNodeClient.erase)
+    erase_attachments = blocking(AsyncNodeClient.erase_attachments)
     grant_view = blocking(AsyncNodeClient.grant_view)
     save_images = blocking(AsyncNodeClient.save_images)
 

@@ -1,8 +1,9 @@
 """Deletes this node's copies of an image when the chain contains a request to erase it.
 
-That includes the small copy kept for visual comparison, and the published labels of the image's batch. All requests
+That includes the small copy kept for visual comparison, any copy among attachments, and the published labels of the
+image's batch. Other attachments go with their whole batch, or at a request of their own. All requests
 are carried out again at each start, since a restored backup may have brought files back. Until a file is deleted, the
-modules `unservable_files` and `label_status` stop the node from serving it.
+modules `unservable_files` and `attachment_status` stop the node from serving it.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from ..chain.chain_writer import ChainRunner
 from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader
 from ..proofs.file_serving_status import FileStates
+from .attachment_status import DueDeletion
 from .block_images import batch_files
 from .combined_store import ImageFolders
 from .label_status import batches_with, parts_of
@@ -81,19 +83,21 @@ class Eraser:
                 named |= self._folders.digests()
                 break
             named.update(files)
-        ordered, deleted, labels = sorted(named), 0, self._folders.uploaded.labels
-        labelled, affected = labels.batches(), {request.batch for request in requests}
+        ordered, deleted, attached = sorted(named), 0, self._folders.uploaded.attached
+        attaching, affected, gone = attached.batches(), {request.batch for request in requests}, set[bytes]()
         for start in range(0, len(ordered), FILES_PER_READ):
             with self._chain.snapshot() as chain:
                 some = ordered[start : start + FILES_PER_READ]
                 erased = [name for name in some if self._states.state(chain, name) is FileState.ERASED]
-                affected |= batches_with(chain, erased if labelled else ())
+                affected |= batches_with(chain, erased if attaching else ())
             deleted += self._folders.erase(erased)
-        for batch in labelled:
+            gone.update(erased)
+        for batch in attaching:
             with self._chain.snapshot() as chain:
                 parts = parts_of(chain, self._groups, batch)
-            if not affected.isdisjoint(parts):
-                deleted += labels.remove((batch,))
+                due = None if affected.isdisjoint(parts) else DueDeletion.read(chain, parts)
+            deleted += 0 if due is None else due.carry_out(attached)
+        deleted += attached.erase_images(gone)
         if deleted:
             _log.info("deleted %d erased files and references", deleted)
 

@@ -25,7 +25,7 @@ from ..mempool import Drop
 from .combined_store import ImageFolders
 from .fetching import ImageFetcher
 from .find_missing_images import MissingImages
-from .missing_labels import MissingLabels
+from .missing_attachments import MissingAttachments
 
 T = TypeVar("T")
 
@@ -63,7 +63,7 @@ class MissingFiles:
     lost: int = 0
     """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
     lost_labels: int = 0
-    """How many of those are missing or damaged files of published labels, which no peer has."""
+    """How many of those are batches with missing or damaged labels or attachments, which no peer has."""
     lost_label_batches: tuple[str, ...] = ()
     """The ids of a few of their batches."""
     labels_elsewhere: int = 0
@@ -78,7 +78,7 @@ class ImageUpkeep:
     def __init__(self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher) -> None:
         self._folders, self._fetcher = folders, fetcher
         self._missing = MissingImages(runner.chain, folders)
-        self._labels = MissingLabels(runner.chain, folders)
+        self._attachments = MissingAttachments(runner.chain, folders)
         self._chain_changes = 0
         self._logged_unavailable = 0
         self._unavailable_since: dict[bytes, float] = {}
@@ -104,15 +104,15 @@ class ImageUpkeep:
                 self.count,
                 lambda: (
                     self._chain_changes,
-                    (uploaded.count, uploaded.listed.lost_count, uploaded.labels.changes, fetched.count),
-                    (uploaded.labels.size_bytes, len(uploaded.damaged.digests)),
+                    (uploaded.count, uploaded.listed.lost_count, uploaded.attached.changes, fetched.count),
+                    (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
                     len(on_demand.unavailable),
                 ),
             )
 
     async def survey(self) -> None:
-        """Compare the list of uploads with the files, and check the published labels."""
-        steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.labels.survey())
+        """Compare the list of uploads with the files, and check the attached files."""
+        steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.attached.survey())
         while await asyncio.to_thread(_advance, steps):
             pass
 
@@ -138,7 +138,7 @@ class ImageUpkeep:
             by_height[height] += len(files)
             unavailable += (digest for digest in files if digest in self._fetcher.on_demand.unavailable)
         lost = sum([len(some) async for some in _with_rests(self._missing.lost_uploads())])
-        labels = [batch async for some in _with_rests(self._labels.lost()) for batch in some]
+        labels = [batch async for some in _with_rests(self._attachments.lost()) for batch in some]
         before = self.missing_files
         if lost > (0 if before is None else before.lost - before.lost_labels):
             _log.warning("this node has lost %d of its uploads, and asks its peers for them", lost)
@@ -155,8 +155,10 @@ class ImageUpkeep:
             lost=lost + len(labels),
             lost_labels=len(labels),
             lost_label_batches=tuple(batch.id.hex() for batch in labels[:EXAMPLES_MAX]),
-            labels_elsewhere=len(self._labels.elsewhere),
-            labels_elsewhere_batches=tuple(batch.hex() for batch in self._labels.elsewhere[:EXAMPLES_MAX]),
+            labels_elsewhere=len(self._attachments.elsewhere),
+            labels_elsewhere_batches=tuple(
+                batch.hex() for batch in self._attachments.elsewhere[:EXAMPLES_MAX]
+            ),
         )
         return self.missing_files
 

@@ -13,7 +13,7 @@ import logging
 import sqlite3
 import threading
 import weakref
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import IntEnum
 from pathlib import Path
 from typing import Any, Final
@@ -37,10 +37,17 @@ END;
 PRAGMA user_version = {VERSION};
 COMMIT;
 """  # noqa: S608 - only a constant is inserted
-_LABELS_SCHEMA: Final = """
+_ATTACHMENTS_SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS labels (batch BLOB PRIMARY KEY, digest BLOB NOT NULL, is_lost INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS attachments (
+    batch BLOB, digest BLOB, is_lost INTEGER NOT NULL, PRIMARY KEY (batch, digest)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS attachments_by_digest ON attachments (digest);
+CREATE INDEX IF NOT EXISTS lost_attachments ON attachments (batch) WHERE is_lost;
+INSERT OR REPLACE INTO attachments SELECT * FROM labels;
+DELETE FROM labels WHERE batch IS NOT NULL;
 """
-"""Lists of release 0.7.0 lack this table. That release ignores it, so the version stays."""
+"""Release 0.8.0 has only `labels`, which it fills again by itself. It ignores other tables, so the version stays."""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
 _SETTINGS: Final = "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA recursive_triggers = ON;"
 
@@ -140,22 +147,43 @@ class UploadList:
         query = "SELECT digest FROM files INDEXED BY lost WHERE location = 2 AND digest > ? ORDER BY digest LIMIT ?"
         return [row[0] for row in self._rows(query, digest, ROWS_PER_STEP)]
 
-    def note_labels(self, batch: bytes, digest: bytes, *, is_lost: bool) -> None:
-        """Note that a batch's published labels were uploaded, and whether the node still has them."""
-        self._change("INSERT OR REPLACE INTO labels VALUES (?, ?, ?)", [(batch, digest, is_lost)])
+    def note_attachments(self, batch: bytes, digests: Iterable[bytes], *, is_lost: bool) -> None:
+        """Note that a batch's attached files were uploaded, and whether the node still has them."""
+        rows = [(batch, digest, is_lost) for digest in digests]
+        self._change("INSERT OR REPLACE INTO attachments VALUES (?, ?, ?)", rows)
 
-    def forget_labels(self, batch: bytes) -> None:
-        self._change("DELETE FROM labels WHERE batch = ?", [(batch,)])
+    def forget_attachments(self, batch: bytes, digests: Iterable[bytes] | None = None) -> None:
+        """Remove some of a batch's attached files from the list, or all."""
+        if digests is None:
+            self._change("DELETE FROM attachments WHERE batch = ?", [(batch,)])
+        else:
+            rows = [(batch, digest) for digest in digests]
+            self._change("DELETE FROM attachments WHERE batch = ? AND digest = ?", rows)
 
-    def labels_of(self, batch: bytes) -> tuple[bytes, bool] | None:
-        """Return the hash of a batch's labels and whether they are lost, or None if they are not listed."""
-        rows = self._rows("SELECT digest, is_lost FROM labels WHERE batch = ?", batch)
-        return (rows[0][0], bool(rows[0][1])) if rows else None
+    def is_attachment_lost(self, batch: bytes, digest: bytes) -> bool | None:
+        """Return whether an attached file is noted as missing or damaged, or None if it is not listed."""
+        rows = self._rows("SELECT is_lost FROM attachments WHERE batch = ? AND digest = ?", batch, digest)
+        return bool(rows[0][0]) if rows else None
 
-    def labelled_batches(self, *, only_lost: bool = False) -> list[bytes]:
-        """Return the ids of the batches whose labels are listed, in ascending order."""
-        query = "SELECT batch FROM labels WHERE is_lost >= ? ORDER BY batch"
-        return [row[0] for row in self._rows(query, only_lost)]
+    def has_lost_attachments(self, batch: bytes) -> bool:
+        query = "SELECT 1 FROM attachments INDEXED BY lost_attachments WHERE is_lost AND batch = ? LIMIT 1"
+        return bool(self._rows(query, batch))
+
+    def attachments_of(self, batch: bytes) -> Iterator[bytes]:
+        """Yield the hashes of a batch's attached files, reading a few at a time."""
+        query, last = "SELECT digest FROM attachments WHERE batch = ? AND digest > ? ORDER BY 1 LIMIT ?", b""
+        while rows := self._rows(query, batch, last, ROWS_PER_STEP):
+            yield from (row[0] for row in rows)
+            last = rows[-1][0]
+
+    def attaching_batches(self) -> list[bytes]:
+        """Return the ids of the batches that have attached files."""
+        return [row[0] for row in self._rows("SELECT DISTINCT batch FROM attachments")]
+
+    def batches_attaching(self, digest: bytes) -> list[bytes]:
+        """Return the ids of a few batches that have an attached file with this hash."""
+        query = "SELECT batch FROM attachments WHERE digest = ? AND NOT is_lost LIMIT 16"
+        return [row[0] for row in self._rows(query, digest)]
 
     def is_longer_than(self, count: int) -> bool:
         return bool(self._rows("SELECT 1 FROM files LIMIT 1 OFFSET ?", count))
@@ -210,7 +238,7 @@ class UploadList:
         (version,) = database.execute("PRAGMA user_version").fetchone()
         if version > VERSION:
             raise sqlite3.NotSupportedError("a newer release wrote it")
-        database.executescript(_SETTINGS + ("" if version else _SCHEMA) + _LABELS_SCHEMA)
+        database.executescript(_SETTINGS + ("" if version else _SCHEMA) + _ATTACHMENTS_SCHEMA)
         self._read_totals(database)
 
     def _disconnect(self) -> None:

@@ -27,11 +27,11 @@ from typing import Final
 from ...media.files.short_files import may_be_short
 from ...media.files.synced import make_folders
 from ...media.system.file_access import sync_everything, sync_file_system
+from .attached_files import FOLDER as ATTACHED_FOLDER
+from .attached_files import AttachedFiles
 from .damaged_uploads import DamagedUploads
 from .fetched_cache import FREE_DISK_BYTES
 from .hashed_files import FOLDER_MODE, HashedFiles
-from .label_files import FOLDER as LABELS_FOLDER
-from .label_files import LabelFiles
 from .s3_files import FILES_PER_STEP, BucketFiles
 from .s3_index import ObjectState
 from .upload_list import ROWS_PER_STEP, Location, UploadList
@@ -60,7 +60,9 @@ class UploadedFiles(HashedFiles):
         self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
         self.listed = UploadList(list_file)
-        self.labels = LabelFiles(root / LABELS_FOLDER, self.listed)
+        self.attached = AttachedFiles(root / ATTACHED_FOLDER, self.listed)
+        self.labels = self.attached
+        """The name that release 0.8.0 had for `attached`."""
         self._has_list_file = list_file is not None
         self._surveyed = threading.Event()
         self._opened_at = -math.inf
@@ -88,7 +90,7 @@ class UploadedFiles(HashedFiles):
     def _has_few_files(self) -> bool:
         if self.count > FEW_FILES or self.listed.is_longer_than(FEW_FILES):
             return False
-        names = chain(self.labels.names(), *map(self._local.names, range(256)))
+        names = chain(self.attached.names(), *map(self._local.names, range(256)))
         return next(islice(names, FEW_FILES, None), None) is None
 
     def survey(self) -> Iterator[None]:
@@ -97,7 +99,7 @@ class UploadedFiles(HashedFiles):
         This finds the files of an earlier release, a restore or a crash, and notices those that were lost or cut short.
         """
         if not self._surveyed.is_set():
-            yield from self.labels.measure()
+            yield from self.attached.measure()
         for first in range(256):
             if not self.listed.is_open:  # the node is stopping
                 return
@@ -200,10 +202,10 @@ class UploadedFiles(HashedFiles):
 
     @property
     def size_bytes(self) -> int:
-        """Total size of the uploaded images, local and in the bucket, and of the published labels."""
+        """Total size of the uploaded images, local and in the bucket, and of the attached files."""
         return (
             self.listed.size_bytes
-            + self.labels.size_bytes
+            + self.attached.size_bytes
             + (0 if self.remote is None else self.remote.index.size_bytes)
         )
 

@@ -40,12 +40,12 @@ def _labels(missing: Mapping[str, Any], *, mines_alone: bool) -> Iterator[Doctor
     """Report missing labels. A node that mines alone is probably the one to which every author submits."""
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
-        found = f"this node's published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
+        found = f"this node's attachments or published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
         yield warning("lost labels", found, _labels_cure(batches[0]))
     if others := missing.get("labels_elsewhere"):
         batches = missing["labels_elsewhere_batches"]
         found = (
-            f"this node lacks the labels of {others:,} of other authors' batches, such as {', '.join(batches)}; "
+            f"this node lacks the attachments or the labels of {others:,} of other authors' batches, such as {', '.join(batches)}; "
             "they were uploaded to another node, or lost in a restore"
         )
         yield warning("labels", found, _labels_cure(batches[0])) if mines_alone else good("labels", found)
@@ -53,7 +53,8 @@ def _labels(missing: Mapping[str, Any], *, mines_alone: bool) -> Iterator[Doctor
 
 def _labels_cure(batch: str) -> str:
     return (
-        "peers do not pass labels on, so restore a backup, or have their author run `facechain submit --batch FOLDER`; "
+        "peers do not pass them on, so restore a backup, or have their author run `facechain submit --batch FOLDER` "
+        "with its earlier options; "
         f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batch)).hex()}"
     )
 

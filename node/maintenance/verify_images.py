@@ -10,10 +10,11 @@ from pathlib import Path
 
 from ...consensus.base.exit_codes import CodedError, ExitCode
 from ...media.files.image_finder import join_names
+from ..image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from ..image_store.attached_files import has_hash
 from ..image_store.combined_store import FETCHED
 from ..image_store.damaged_uploads import DamagedUploads
 from ..image_store.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
-from ..image_store.label_files import FOLDER as LABELS_FOLDER
 from ..settings.data_dir import DataDir
 from .backups.non_store_files import image_store_of
 from .progress import Progress, with_progress
@@ -48,7 +49,7 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
         raise ImageDamage(
             f"the chain is intact, but damage was found in {len(damaged):,} of the image files: {join_names(damaged)}; {advice}"
         )
-    _check_labels(layout.objects / LABELS_FOLDER, report, progress)
+    _check_attached(layout.objects / ATTACHED_FOLDER, report, progress)
     aside.load()
     if waiting := sorted(digest.hex() for digest in aside.digests if digest not in uploads):
         report.not_checked.append(f"damaged uploads that wait in {aside.folder}: {join_names(waiting)}")
@@ -56,17 +57,15 @@ def check_images(layout: DataDir, report: VerifyReport, progress: Progress) -> N
         report.not_checked.append(f"the uploaded images in {bucket}, which the node checks as it reads them")
 
 
-def _check_labels(folder: Path, report: VerifyReport, progress: Progress) -> None:
-    """Check the files of published labels. A damaged one stays in place until its author's upload replaces it."""
-    paths = sorted(folder.glob("*/" + "[0-9a-f]" * NAME_CHARACTERS))
-    damaged = [
-        path.parent.name
-        for path in with_progress(paths, progress, "published labels", len(paths))
-        if read_checked(path, bytes.fromhex(path.name)) is None
-    ]
+def _check_attached(folder: Path, report: VerifyReport, progress: Progress) -> None:
+    """Check labels, file lists and attachments. A damaged file stays in place until its author's upload replaces it."""
+    paths = list(folder.glob("*/" + "[0-9a-f]" * NAME_CHARACTERS))
+    checked = with_progress(paths, progress, "attached files", len(paths))
+    damaged = sorted({path.parent.name for path in checked if not has_hash(path, bytes.fromhex(path.name))})
     if damaged:
         raise ImageDamage(
-            f"the chain is intact, but the published labels of these batches are damaged: {join_names(damaged)}; "
+            f"the chain is intact, but attachments or published labels of these batches are damaged: "
+            f"{join_names(damaged)}; "
             "no peer has them, so restore a backup, or start the node and have their author submit them again"
         )
     if paths:

@@ -11,6 +11,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from fault.power_site import FEW, INIT, LABELLED, MANY, ON_NODE, PRODUCE, SECONDS, START, Site
 from support.deadline import wait_until
+from support.folder_trees import read_tree
 
 GENERATOR: Final = "--generator small.onnx --micro-batch 4"
 NEW_SERVER: Final = "--data-dir ../node/new"
@@ -77,6 +78,17 @@ def check_fetched(site: Site) -> None:
     site.run(f"verify {folder.name}")
 
 
+def check_tree(site: Site, copy: str, original: str) -> None:
+    assert read_tree(site.work / copy) == read_tree(site.work / original), "the tree is not the author's"
+    site.run(f"verify {copy}")
+
+
+def check_published(site: Site) -> None:
+    (batch,) = site.batches().keys() - site.earlier_batches.keys()
+    site.run(f"fetch {batch} --out out")
+    check_tree(site, "out", "tree")
+
+
 def check_erased(site: Site) -> None:
     erased = {digest.hex() for digest in site.files("work/earlier/images").values()}
     wait_until(
@@ -141,6 +153,17 @@ SCENARIOS: Final = {
         line=f"generate {GENERATOR} --count {MANY} --seed 7 --out out", check=check_generated, has_node=False
     ),
     "fetch": Scenario(line="fetch {link}", check=check_fetched),
+    "submit-folder": Scenario(
+        line="submit --batch tree --publish-folder --wait final",
+        check=check_published,
+        registers=((FEW, FEW, False),),
+    ),
+    "fetch-folder": Scenario(
+        line="fetch {folder_link} --out out", check=lambda site: check_tree(site, "out", "published")
+    ),
+    "adopt-folder": Scenario(
+        line="fetch {folder_link} --out published", check=lambda site: site.run("verify published")
+    ),
     "erase": Scenario(line="erase {link} --key publisher --wait 1", check=check_erased, erases=True),
     "backup": Scenario(
         line=f"db backup --with-keys --out out/today {ON_NODE}",

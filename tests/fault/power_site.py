@@ -5,7 +5,7 @@
     images/store   the author's image store
     work/          the inputs and outputs of the commands
 
-It begins with a final batch, a backup, and a second final batch that the backup lacks.
+It begins with a final batch, a backup, and two final batches that the backup lacks, of which one is a published folder.
 """
 
 import asyncio
@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.files.synced import SYNCED_SINGLY_MAX
 from facechain.media.files.temporary import is_temporary
 from facechain.node.client import NodeApi
@@ -29,6 +30,7 @@ from facechain.node.settings.data_dir import DataDir
 from fault.power_disks import Disk
 from fault.power_processes import Command
 from support.deadline import wait_until
+from support.folder_trees import write_tree
 from support.onnx_generators import write_portraits
 from support.submitting import images
 
@@ -57,6 +59,12 @@ class Site:
         for number, name in enumerate(("first/ann", "people/ann", "people/bob", "second", "few", "many")):
             (self.work / name).parent.mkdir(exist_ok=True)
             images(self.work / name, MANY if name in {"first/ann", "many"} else FEW, start=100 * number)
+        for name, start in (("tree", 700), ("published", 800)):
+            tables = {f"points/{number}.txt": b"%d" % (start + number) for number in range(FEW)}
+            large = {"large.bin": (b"%d" % start) * (PIECE_BYTES // 2)}
+            images(
+                write_tree(self.work / name, tables | large | {"LICENSE": b"CC0"}) / "ann", FEW, start=start
+            )
         self.run(f"{INIT} {ON_NODE}")
         self.run(f"{INIT} --data-dir ../node/unstarted")
         self.start_node()
@@ -71,6 +79,7 @@ class Site:
             settings.write(f'api_token_file = "{self.root}/node/data/api-token"\n')
         self.run(f"db backup --with-keys --out backup {ON_NODE}")
         self.run("submit --batch second --wait final")
+        self.folder_link = self.run("submit --batch published --publish-folder --wait final")["link"]
         self.earlier_batches = self.batches()
         self.kill_all()
         for disk in self.disks:

@@ -10,14 +10,15 @@ import logging
 import shutil
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from ....consensus.base.hashing import sha256
+from ....media.dataset.attachments import RecordedFile
 from ....media.formats.identification import format_of
 from ....media.pixels.frames import check_image, is_intact_png
 from ....media.system.resources import usable_cores
@@ -304,23 +305,55 @@ class ImageFileStore:
             checked = zip(files, pool.map(is_intact_png, contents), strict=True)
             return sum(self._keep(*file, is_checked=is_intact) for file, is_intact in checked)
 
+    def hides(self, digest: bytes) -> bool:
+        """Return whether the operator has hidden the file with this hash."""
+        return self._hidden.is_hidden_by_operator(digest)
+
     def get_labels(self, batch: bytes, digest: bytes) -> bytes | None:
         """Return a batch's file of published labels, or None if it is missing or the operator has hidden it."""
-        return None if self._hidden.is_hidden_by_operator(digest) else self.files.labels.get(batch, digest)
+        return None if self.hides(digest) else self.files.attached.get(batch, digest)
 
     def has_labels(self, batch: bytes, digest: bytes) -> bool:
         """Return whether `get_labels` has a file to read. Unlike that, it does not check the content."""
-        return not self._hidden.is_hidden_by_operator(digest) and self.files.labels.has(batch, digest)
+        return not self.hides(digest) and self.files.attached.has(batch, digest)
 
     def keep_labels(self, batch: bytes, digest: bytes, data: bytes) -> bool:
-        """Store a batch's verified file of labels within the quota. Return False if it was already stored."""
-        if self.files.labels.get(batch, digest) is not None:
-            return False
+        """Store a batch's verified file of labels. Return False if it was already stored."""
+        return bool(self.keep_attachments(batch, {digest: data}, what="labels"))
+
+    def keep_attachments(
+        self, batch: bytes, files: Mapping[bytes, bytes], *, what: str = "attachments"
+    ) -> int:
+        """Store a batch's verified files, by their hashes, within the quota. Return how many are new."""
+        stored = self.files.attached
+        new = {digest: data for digest, data in files.items() if not stored.check(batch, digest)}
+        if new:
+            with self._reserved(sum(map(len, new.values())), what):
+                stored.write(batch, new)
+        stored.acknowledge(batch, files.keys() - new.keys())
+        return len(new)
+
+    def keep_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
+        """Store a piece of an attached file, if the rest of it fits too. Raises WrongContentError."""
+        if offset > (received := self.files.attached.received_bytes(batch, file)):
+            text = (
+                f"this node has {received:,} bytes of the file, so the upload cannot continue at {offset:,}"
+            )
+            raise ApiProblem(409, "wrong-offset", text, expected=received, got=offset)
+        with self._reserved(file.size_bytes - received, "an attachment"):
+            self.files.attached.add_piece(batch, file, offset, data)
+
+    @contextmanager
+    def _reserved(self, size: int, what: str) -> Iterator[None]:
         with self._lock:
-            self._check_space(len(data), what="labels")
-            self.files.labels.write(batch, digest, data)
+            self._check_space(size, what=what)
+            self._writing_bytes += size
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._writing_bytes -= size
         self._warn()
-        return True
 
     def check_size(self, size: int) -> None:
         """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""

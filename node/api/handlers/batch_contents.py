@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import groupby, islice
 from threading import Lock
@@ -25,6 +25,7 @@ from ....media.dataset.chain_labels import ChainLabels
 from ....media.dataset.fetched_texts import FolderWriter, image_file_name
 from ....media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import PublishedLabels, RecordedFile
+from ....media.dataset.table import FILE_NAME, encode_row
 from ....media.dataset.zip_stream import DeflatedFile, ZipStream
 from ....media.errors import FileRejected
 from ....media.pixels.pixel_hashing import pixel_hash
@@ -36,6 +37,7 @@ from ..base.error_responses import ApiProblem
 from ..base.image_file_storage import ImageFileStore
 from ..views.batch_listings import withdrawals_view
 from ..views.batch_proof import batch_evidence, linked_parts
+from .folder_archive import FolderArchive
 from .server_config_and_context import ApiContext
 
 PORTRAITS_PER_STEP: Final = 4
@@ -74,12 +76,16 @@ class BatchContents:
     labels_file: bytes | None
     tip: tuple[int, bytes]
     """The height and the hash of the snapshot's newest block."""
+    folder: FolderArchive | None = None
+    """The author's own tree, if this node serves the batch's file list."""
 
     def table(self) -> Iterator[bytes]:
         """Yield the lines of the table. This blocks."""
         writer = FolderWriter(self.batch, None, self._labels())
         for image in self._images():
-            if image.record.file_hash in self.lacking:
+            if self.folder is not None:
+                yield encode_row({FILE_NAME: self.folder.path_of(image)})
+            elif image.record.file_hash in self.lacking:
                 yield writer.add_image(image, f"{image.stem}.png")
             else:
                 yield writer.add_image(image, image_file_name(image.stem, self._stored(image, HEAD_BYTES)))
@@ -87,6 +93,16 @@ class BatchContents:
 
     def archive(self, link: str) -> Iterator[bytes]:
         """Yield the zip. This blocks, and raises `ApiProblem` if an image cannot be had."""
+        if self.folder is None:
+            yield from self._numbered_archive(link)
+            return
+        archive = ZipStream(self.batch.provenance.block_time_ms)
+        files = ((image, self._stored(image)) for image in self._images())
+        yield from self.folder.entries(archive, files, proof=self.batch.evidence.encode(), link=link)
+        yield END_OF_IMAGES
+        yield from archive.finish()
+
+    def _numbered_archive(self, link: str) -> Iterator[bytes]:
         labels = self._labels()
         writer, table = FolderWriter(self.batch, link, labels), DeflatedFile()
         archive = ZipStream(self.batch.provenance.block_time_ms)
@@ -112,6 +128,8 @@ class BatchContents:
             reasons = snapshot.revocations().of_batch(part.id, part.provenance.header, measurements=False)
             if result_of(reasons) is Result.WITHDRAWN and _remaining_files(part):
                 raise _changed()
+        if self.folder is not None and not self.folder.is_still_served(snapshot, each_file=each_image):
+            raise _changed()
         if not each_image:
             return
         has_news = _has_statements_after(snapshot, *self.tip)
@@ -186,9 +204,13 @@ async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
     (batch, withheld, has_labels), tip = await context.reader.view(
         lambda snapshot: (_read(snapshot, context, batch_id), (snapshot.height, snapshot.tip.hash))
     )
-    return await context.reader.transfer(
+    found = await context.reader.transfer(
         lambda: _find_files(context, batch, withheld, has_labels=has_labels, tip=tip)
     )
+    folder = await context.reader.view(
+        lambda snapshot: FolderArchive.read(snapshot, found.objects, found.batch)
+    )
+    return replace(found, folder=folder)
 
 
 def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:

@@ -86,6 +86,12 @@ async def get_batch_proof(request: web.Request) -> web.StreamResponse:
         return await _send(request, iter((data,)), PROOF_FILE, "application/octet-stream")
 
 
+async def send_large_file(request: web.Request, pieces: Iterator[bytes]) -> web.StreamResponse:
+    """Stream an attachment in the place of one zip. It gets no name, so that the link to it can give one."""
+    with _running(context_of(request), ZIP_FILE):
+        return await _send(request, pieces, "", "application/octet-stream")
+
+
 def zip_name(batch: bytes) -> str:
     """Return the name under which a browser saves a batch's zip. It has no text of the author."""
     return f"batch-{batch.hex()[:NAME_DIGITS]}.zip"
@@ -145,7 +151,10 @@ async def _send(
     data = await anext(steps)
     response = web.StreamResponse(headers=SECURITY_HEADERS)
     response.headers.update(
-        {"Content-Type": media_type, "Content-Disposition": f'attachment; filename="{name}"'}
+        {
+            "Content-Type": media_type,
+            "Content-Disposition": f'attachment; filename="{name}"' if name else "attachment",
+        }
     )
     set_sharing_headers(request, response, context.config)
     is_whole, client = False, _Client(context, response, name)

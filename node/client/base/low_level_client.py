@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.params import Genesis, Params
     from ....consensus.statement import Statement
+    from ....media.dataset.attachments import RecordedFile
     from .checkpoint_status import Checkpoints
 
 POLL_SECONDS: Final = 0.5
@@ -430,6 +431,57 @@ class NodeApi(NodeSession):
     async def put_batch_labels(self, batch: bytes, data: bytes) -> None:
         """Upload the file of labels that a batch's clustering stage records. `batch` is the id of its first part."""
         await self._request("PUT", f"/v1/batches/{batch.hex()}/labels", body=data, content_type=OCTETS)
+
+    async def attachment_piece(self, batch: bytes, digest: bytes, offset: int) -> bytes:
+        """Download up to 4 MiB of a batch's file list or attachment, unverified, with the errors of `batch_labels`."""
+        return await self._download(
+            f"/v1/batches/{batch.hex()}/attachments/{digest.hex()}", {"offset": str(offset)}
+        )
+
+    async def attachments(self, batch: bytes, digests: Sequence[bytes]) -> list[bytes]:
+        """Download up to 1,024 attachments of 4 MiB in all, unverified. One that the node lacks is empty."""
+        from ...wire.length_prefixed_files import split_objects
+
+        path, files = f"/v1/batches/{batch.hex()}/attachments/download", list[bytes]()
+        with suppress(NotANode), _decoding("attachments"):  # a proxy may allow only GET
+            content = await self._request(
+                "POST", path, body=b"".join(digests), content_type=OCTETS, octets=True
+            )
+            files = split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
+        for digest in digests[len(files) :]:
+            try:
+                files.append(await self.attachment_piece(batch, digest, 0))
+            except NotFoundError:
+                files.append(b"")
+        return files
+
+    async def missing_attachments(self, batch: bytes, files: Sequence[RecordedFile]) -> dict[bytes, int]:
+        """Return the hashes of those files that a batch lacks on the node, each with the offset at which to go on."""
+        path, body = (
+            f"/v1/batches/{batch.hex()}/attachments/missing",
+            b"".join(file.packed() for file in files),
+        )
+        answer = Fields.of("attachments", await self._request("POST", path, body=body, content_type=OCTETS))
+        missing = Fields.of("missing", answer.content.get("missing"))
+        return {
+            file.digest: missing.number(name)
+            for file in files
+            if (name := file.digest.hex()) in missing.content
+        }
+
+    async def put_attachments(self, batch: bytes, files: Sequence[bytes]) -> tuple[bytes, ...]:
+        """Upload small attachments for a batch's first part. Return the hashes of the images that the node refuses."""
+        from ...wire.length_prefixed_files import join_objects
+
+        path = f"/v1/batches/{batch.hex()}/attachments"
+        answer = await self._request("POST", path, body=join_objects(files), content_type=OCTETS)
+        return Fields.of("attachments", answer).hashes("refused")
+
+    async def put_attachment_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
+        """Upload the next piece of a file list or an attachment for a batch's first part."""
+        path = f"/v1/batches/{batch.hex()}/attachments/{file.digest.hex()}"
+        query = {"offset": str(offset), "size": str(file.size_bytes)}
+        await self._request("PUT", path, query=query, body=data, content_type=OCTETS)
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""

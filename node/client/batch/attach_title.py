@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -29,14 +30,22 @@ def with_title(folder: BatchFolder, title: str | None) -> BatchFolder:
         detail = {TITLE_DETAIL: checked_title(title)}
     except ValueError as error:
         raise UsageError(str(error)) from error
+    return with_details(folder, detail, option="--title")
+
+
+def with_details(folder: BatchFolder, added: Mapping[str, str], *, option: str) -> BatchFolder:
+    """Add details to the batch's clustering stage, which belongs to it alone. `option` names them in an error."""
     stages = {stage.label: stage for stage in folder.stages}
     own = _empty_stage(folder) if folder.clustering is None else stages.get(folder.clustering)
     if own is not None:
-        details = dict(own.details) | detail
+        details = dict(own.details) | dict(added)
         stages[own.label] = replace(own, details=tuple(sorted(details.items())))
         if len(details) <= MAX_STAGE_DETAILS and len(stages) <= STAGES_MAX:
             return replace(folder, stages=tuple(stages.values()), clustering=own.label)
-    raise BatchRejected(f"the stages of {folder.path} cannot take a title", advice="leave out --title")
+    raise BatchRejected(
+        f"the stages of {folder.path} cannot take {'a title' if option == '--title' else option}",
+        advice=f"leave out {option}",
+    )
 
 
 def _empty_stage(folder: BatchFolder) -> StageDraft:

@@ -128,6 +128,8 @@ class BatchFolder:
     """If `model` does not apply to all images: (number of consecutive images, label in `stages`) pairs."""
     is_seed_random: bool | None = None
     """False if the author made up the seed from which the images were generated, and None if that is not recorded."""
+    file_list: bytes | None = None
+    """The paths, sizes and hashes of all files, if the folder is published as it is."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -152,7 +154,7 @@ def read_batch(
     with open_source(path, keep_broken=True) as opened:
         if (produced := _produced_in(opened)) is not None:
             return _read_produced(path, produced, on_progress)
-        return _read_plain(path, opened, on_progress, skip_damaged=skip_damaged)
+        return read_plain_images(path, opened, on_progress, skip_damaged=skip_damaged)
 
 
 def read_images(
@@ -160,7 +162,7 @@ def read_images(
 ) -> BatchFolder:
     """Read and check a list of images, given as paths or bytes, as one batch. Raise BatchRejected if it is invalid."""
     source = ListedImages(images)
-    return replace(_read_plain(Path(f"{len(images)} images"), source, on_progress), source=source)
+    return replace(read_plain_images(Path(f"{len(images)} images"), source, on_progress), source=source)
 
 
 def read_image_files(
@@ -209,11 +211,17 @@ def _top_folder(source: Source) -> str:
     return top if top.endswith("/") else ""
 
 
-def _read_plain(
-    path: Path, source: Source, on_progress: Progress, *, skip_damaged: bool = False
+def read_plain_images(
+    path: Path,
+    source: Source,
+    on_progress: Progress,
+    *,
+    skip_damaged: bool = False,
+    beside: frozenset[str] = frozenset(),
 ) -> BatchFolder:
+    """Read an ordinary folder as a batch, apart from the files `beside` it. Raises BatchRejected."""
     _check_none_produced(source)
-    found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
+    found = read_images_of(path, source, beside | _sidecars(source), on_progress, skip_damaged=skip_damaged)
     found, replacement = select_anonymized(path, source, found) or (found, None)
     watermarks = find_numbers(path, source, found.images)
     seeds = {name: seed for name, (seed, _) in watermarks.by_name.items()}
@@ -223,18 +231,12 @@ def _read_plain(
     stages = _stages_beside(source)
     indices = indices_of(names, numbers) if numbers else _indices(names)
     runs = tuple((len(list(run)), seed) for seed, run in groupby(map(seeds.get, names)))
-    records = Records.of(
-        Record(
-            pixel_hash=image.pixel_hash, file_hash=image.file_hash, generator_index=index, cluster=NO_CLUSTER
-        )
-        for image, index in zip(images, indices, strict=True)
-    )
     folder = BatchFolder(
         path=path,
         names=names,
         width=images[0].width,
         height=images[0].height,
-        records=records,
+        records=_records_of(images, indices),
         looks=tuple(image.look for image in images),
         public=True,
         seed=runs[0][1],
@@ -260,6 +262,15 @@ def _read_plain(
         return replace(folder, public=False, stages=replacement, model=replacement[0].label, models=models)
     kinds = tuple((len(list(run)), kind) for kind, run in groupby(image.is_composite for image in images))
     return _with_marked_model(replace(folder, composites=kinds), {image.model for image in images})
+
+
+def _records_of(images: Sequence[ImageFacts], indices: Sequence[int]) -> Records:
+    return Records.of(
+        Record(
+            pixel_hash=image.pixel_hash, file_hash=image.file_hash, generator_index=index, cluster=NO_CLUSTER
+        )
+        for image, index in zip(images, indices, strict=True)
+    )
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:

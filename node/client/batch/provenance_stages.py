@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from ....consensus.audit.model_terms import TERMS
 from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
@@ -125,6 +126,16 @@ def mark_composite(
             advice=f"describe the model in stage.json with fewer than {MAX_STAGE_DETAILS} details",
         )
     return _put(stages, flagged), label
+
+
+def mark_terms(
+    stages: tuple[StageDraft, ...], model: str | None, terms: str
+) -> tuple[tuple[StageDraft, ...], str]:
+    """Record terms of use in a model's stage, as `mark_unpublished` records its flag."""
+    label = model or MODEL_LABEL
+    if (stated := _with_detail(stages, model, (TERMS, terms), label)) is None:
+        raise BatchRejected(f"The stage of model {model} cannot take terms", advice="leave out --terms")
+    return _put(stages, stated), label
 
 
 def _with_detail(

@@ -12,7 +12,7 @@ from typing import Final
 
 from ....media.dataset.card import CARD_BYTES_MAX, split_card
 from ....media.dataset.fetched_texts import FetchedTexts
-from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, is_produced_folder
+from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, REGISTRATION_FILE, is_produced_folder
 from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
 from ....media.dataset.table import read_text
 from ....media.errors import FileRejected
@@ -49,10 +49,7 @@ def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
 
 def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     """Prepare a new or empty folder, or one into which this batch was fetched before. Refuse any other."""
-    if not os.path.lexists(folder):
-        with suppress(OSError):  # another fetch may have been faster, and any other error recurs below
-            _create_folder(folder, registration)
-    make_folders(folder)
+    create_folder(folder, registration, REGISTRATION_FILE)
     in_the_way = (
         path.name for path in folder.iterdir() if not (is_temporary(path.name) or is_litter(path.name))
     )
@@ -67,14 +64,17 @@ def claim_folder(folder: Path, registration: FolderRegistration) -> None:
     make_folders(folder / IMAGES)
 
 
-def _create_folder(folder: Path, registration: FolderRegistration) -> None:
-    """Create a folder together with its registration. Without that, the next run would choose another name."""
-    make_folders(folder.parent)
-    with temporary_folder(folder.parent) as scratch:
-        (scratch / folder.name).mkdir()
-        write_registration(scratch / folder.name, registration)
-        (scratch / folder.name).rename(folder)
-    sync_folder(folder.parent)
+def create_folder(folder: Path, registration: FolderRegistration, name: str) -> None:
+    """Create a missing folder together with its registration file. Without that, the next run would choose another."""
+    if not os.path.lexists(folder):
+        with suppress(OSError):  # another fetch may have been faster, and any other error recurs below
+            make_folders(folder.parent)
+            with temporary_folder(folder.parent) as scratch:
+                (scratch / folder.name).mkdir()
+                write_registration(scratch / folder.name, registration, name)
+                (scratch / folder.name).rename(folder)
+            sync_folder(folder.parent)
+    make_folders(folder)
 
 
 def save_texts(folder: Path, texts: FetchedTexts) -> list[str]:

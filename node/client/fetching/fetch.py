@@ -6,9 +6,10 @@ Both verify the registration, gather the images, and write the table, the card a
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -27,6 +28,7 @@ from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
+from ....media.files.listed_paths import OWN_PROOF
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
 from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
@@ -36,12 +38,13 @@ from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UnreachableError, UsageError
 from ..base.links import batch_link
+from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .data_set_files import claim_folder, holds_fetched, save_texts
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
-from .results import FetchedBatch
+from .results import WRONG_FILE, FetchedBatch
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -51,7 +54,6 @@ if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
     from ..submitting.delivery import Progress
 
-WRONG_FILE: Final = "the node sent another file than the registered one"
 _NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
 
 
@@ -80,7 +82,7 @@ async def fetch_and_remember(
     1. Find the batch's node and network, and verify its registration.
     2. Refuse a batch that is not published or is withdrawn. A folder that has it gets the proof of the withdrawal.
     3. Remember the node and the network, for later audits of this batch.
-    4. Get the images, and write the files that describe them.
+    4. Get the images, and write the files that describe them. A batch with a file list gets its author's tree.
 
     A request whose connection is dropped is repeated a few times.
     """
@@ -97,12 +99,21 @@ async def fetch_and_remember(
             await _refuse_withdrawn(folder, found, client)
             # 3. Remember the source.
             link = str(await batch_link(client, found.id))
-            await in_thread(_prepare, folder, found, link, count)
+            tree = await find_authors_folder(client, found, folder)
+            claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
+            await in_thread(_prepare, folder, found, link, count, claim)
             warnings = await in_thread(_remember, trust, replace(source, batch=found.id, folder=folder))
             # 4. Fill the folder.
-            fetched = await _fill(
-                folder, found, client, keeper, link=link, count=count, on_progress=on_progress
-            )
+            if isinstance(tree, AuthorsFolder):
+                fetched = await _fill_tree(
+                    folder, found, client, keeper, tree, count=count, on_progress=on_progress
+                )
+            else:
+                fetched = tree.added_to(
+                    await _fill(
+                        folder, found, client, keeper, link=link, count=count, on_progress=on_progress
+                    )
+                )
         except UnreachableError as error:
             if type(error) is UnreachableError:
                 error.advice = "run the command again to continue, or name another node with --api"
@@ -127,8 +138,9 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeAp
         return
     advice = None
     with suppress(FileRejected):
-        if await in_thread(holds_fetched, folder, registration_of(batch)):
-            await _save_proof(folder, batch, client)
+        is_tree = await in_thread(holds_tree, folder, batch)
+        if is_tree or await in_thread(holds_fetched, folder, registration_of(batch)):
+            await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, client)
             advice = f"the proof file in {folder} now shows that, and you should delete the images there"
     reasons = "; ".join(reason.text for reason in batch.reasons)
     raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
@@ -187,11 +199,20 @@ def _link_in(batch: RegisteredBatch, folders: Sequence[Path]) -> str | None:
     return None
 
 
-def _prepare(folder: Path, batch: RegisteredBatch, link: str | None, count: int | None) -> None:
+def _prepare(
+    folder: Path,
+    batch: RegisteredBatch,
+    link: str | None,
+    count: int | None,
+    claim_tree: Callable[[str | None], None] | None = None,
+) -> None:
     if count is not None and count < 1:
         raise UsageError(f"the number of images must be at least 1, not {count}")
     with _naming_bad_files():
-        claim_folder(folder, registration_of(batch, link))
+        if claim_tree is None:
+            claim_folder(folder, registration_of(batch, link))
+        else:
+            claim_tree(link)
 
 
 @contextmanager
@@ -230,7 +251,7 @@ async def _fill(
             else:
                 await _confirm_gone(client, gone[stem], keeper)
                 await in_thread(files.remove, gone[stem])
-        saved = await _save_proof(folder, batch, client)
+        saved = await _save_proof(folder / PROOF_FILE, batch, client)
         obstacles = await gather_images(client, wanted, files)
         await in_thread(files.sync)
         rows = await in_thread(lambda: list(read_metadata(folder)))
@@ -243,10 +264,41 @@ async def _fill(
     return _with_outcome(found, authors)
 
 
-async def _save_proof(folder: Path, batch: RegisteredBatch, client: NodeApi | None) -> RegisteredBatch:
+async def _fill_tree(
+    folder: Path,
+    batch: RegisteredBatch,
+    client: NodeApi,
+    keeper: TrustStore | None,
+    tree: AuthorsFolder,
+    *,
+    count: int | None,
+    on_progress: Progress,
+) -> FetchedBatch:
+    images = await in_thread(lambda: list(batch.images()))
+    gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
+    remaining = [image for image in images if image.stem not in gone]
+    wanted = remaining[:count]
+    files, rest = (
+        await in_thread(tree.image_files, images, on_progress, len(wanted)),
+        remaining[len(wanted) :],
+    )
+    wanted += (image for image in rest if image.stem in files.earlier)
+    for stem in sorted(gone.keys() & files.earlier.keys()):
+        await _confirm_gone(client, gone[stem], keeper)
+        await in_thread(files.remove, gone[stem])
+    saved = await _save_proof(folder / OWN_PROOF, batch, client)
+    obstacles = await gather_images(client, wanted, files)
+    unwanted = (image for image in rest if image.stem not in files.earlier)
+    others = await tree.finish(client, files, gone=gone.values(), unwanted=unwanted, on_progress=on_progress)
+    texts = FetchedTexts(files={}, labels=(), missing_labels=())
+    found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
+    return tree.added_to(replace(found, awaits_checkpoint=not saved.evidence.is_final), others)
+
+
+async def _save_proof(path: Path, batch: RegisteredBatch, client: NodeApi | None) -> RegisteredBatch:
     """Write the folder's proof file, and return the batch as that file shows it."""
     saved = batch if client is None else await portable_batch(client, batch)
-    await in_thread(lambda: write_file(folder / PROOF_FILE, saved.evidence.encode()))
+    await in_thread(lambda: write_file(path, saved.evidence.encode()))
     return saved
 
 
@@ -310,10 +362,10 @@ def _result(
         kept=files.counts[Origin.KEPT],
         matched_by_pixels=files.counts[Match.PIXELS],
         matched_by_file=files.counts[Match.FILE],
-        withdrawn=tuple(stem for stem, image in gone.items() if image.is_withdrawn),
-        erased=tuple(stem for stem, image in gone.items() if not image.is_withdrawn),
-        missing=tuple(stem for stem in missing if stem not in forged),
-        failed=dict(sorted((files.failed | forged).items())),
+        withdrawn=tuple(files.name_of(stem) for stem, image in gone.items() if image.is_withdrawn),
+        erased=tuple(files.name_of(stem) for stem, image in gone.items() if not image.is_withdrawn),
+        missing=tuple(files.name_of(stem) for stem in missing if stem not in forged),
+        failed={files.name_of(stem): why for stem, why in sorted((files.failed | forged).items())},
         labels=texts.labels,
         missing_labels=texts.missing_labels,
         warnings=tuple(_warnings(batch, files, obstacles)),
@@ -356,7 +408,7 @@ def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str
     for author in batch.authors[1:]:
         yield f"some parts were registered by another key: {author.hex()}"
     for names, text in (
-        (files.rejected, "the node sent wrong files, which were discarded"),
+        (list(map(files.name_of, files.rejected)), "the node sent wrong files, which were discarded"),
         (files.replaced, "these files were changed or damaged, and are now the registered ones again"),
         (files.deleted, "these images were withdrawn or erased, and are now deleted from the folder"),
         (

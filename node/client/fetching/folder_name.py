@@ -14,6 +14,7 @@ from ....media.dataset.title import title_of
 from ....media.errors import FileRejected
 from ..base.hash_parsing import SHORT_ID_DIGITS
 from ..base.title_folders import folder_of_title, words_of_title
+from .authors_folder import holds_tree
 from .data_set_files import holds_fetched
 
 if TYPE_CHECKING:
@@ -26,7 +27,8 @@ def default_folder(batch: RegisteredBatch) -> Path:
     def is_usable(folder: Path) -> bool:
         with suppress(FileRejected, OSError):
             return not os.path.lexists(folder) or (
-                not folder.is_symlink() and holds_fetched(folder, registration_of(batch))
+                not folder.is_symlink()
+                and (holds_tree(folder, batch) or holds_fetched(folder, registration_of(batch)))
             )
         return False
 

@@ -63,11 +63,8 @@ class ImageFiles:
         self._folder = folder
         self._on_count = on_count
         self._lock = threading.Lock()
-        self.earlier: dict[str, list[str]] = {}
+        self.earlier = self._find_earlier()
         """The files that were there before this run. Like the other mappings, it goes by the name without suffix."""
-        for path in folder.iterdir():
-            if path.suffix in IMAGE_SUFFIXES and path.is_file():
-                self.earlier.setdefault(path.stem, []).append(path.name)
         self.saved: dict[str, str] = {}
         self.counts: Counter[Origin | Match] = Counter()
         self.failed: dict[str, str] = {}
@@ -80,6 +77,17 @@ class ImageFiles:
         """The files of images that only an unsigned list calls withdrawn or erased."""
         self.spared: list[str] = []
         """The files that have the name of a withdrawn or erased image, but other pixels."""
+
+    def _find_earlier(self) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        for path in self._folder.iterdir():
+            if path.suffix in IMAGE_SUFFIXES and path.is_file():
+                found.setdefault(path.stem, []).append(path.name)
+        return found
+
+    def name_of(self, stem: str) -> str:
+        """Return what a result calls an image."""
+        return stem
 
     def lacking(self, images: Sequence[BatchMember]) -> list[BatchMember]:
         """Return those of the images that are still to be fetched."""
@@ -101,12 +109,16 @@ class ImageFiles:
                 genuine.append((image, data))
             elif data:
                 self.rejected.add(image.stem)
+        self._add_genuine(genuine, Origin.DOWNLOADED)
+
+    def _add_genuine(self, genuine: Sequence[tuple[BatchMember, bytes]], origin: Origin) -> None:
+        """Check the pixels of files that have their registered hashes, and save them."""
         hashes = dict(_hash_plain_pngs([data for _, data in genuine]))
         for position, (image, data) in enumerate(genuine):
             if (match := _match(image, data, hashes.get(position), is_same_file=True)) is None:
                 self.failed[image.stem] = "the registered file does not have the registered pixels"
             else:
-                self._save(image, data, Origin.DOWNLOADED, match)
+                self._save(image, data, origin, match)
 
     def add_generated(self, image: BatchMember, pixels: bytes, data: bytes) -> None:
         """Save a generated image, if its pixel hash `pixels` is the registered one."""

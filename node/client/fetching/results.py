@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from ....consensus.audit.combine_registrations import Result
 from ..base.errors import ExitCode
 
+WRONG_FILE: Final = "the node sent another file than the registered one"
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchedBatch:
-    """What `fetch` put into a folder. Images are named as in `images/`, without a suffix."""
+    """What `fetch` put into a folder. Images are named as in `images/`, without a suffix, or by their author's paths."""
 
     path: Path
     batch: bytes
@@ -56,6 +58,10 @@ class FetchedBatch:
     """What the author calls the batch. It proves nothing."""
     network_from_link: bool = False
     """Whether the network, and so the author's name, is known only from a link."""
+    attachments: int | None = None
+    """The number of attachments that are in the folder. None unless it has the author's own tree."""
+    missing_attachments: tuple[str, ...] = ()
+    """The attachments, or the file list, that the node did not send."""
 
     @property
     def images(self) -> int:
@@ -74,7 +80,9 @@ class FetchedBatch:
             return ExitCode.FAILED
         if len(self.withdrawn) == self.registered:
             return ExitCode.WITHDRAWN
-        if self.registration is Result.VERIFIED and (self.missing or not self.images):
+        if self.registration is Result.VERIFIED and (
+            self.missing or self.missing_attachments or not self.images
+        ):
             return ExitCode.NOT_FOUND
         return self.registration.exit_code
 

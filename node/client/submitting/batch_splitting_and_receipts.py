@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from ....consensus.params import Params
     from ....consensus.payloads import ImageBatch
     from ....consensus.statement import BatchHeader
+    from ....media.dataset.file_list import FolderSummary
     from ..batch.batch_reader import BatchFolder
     from .outbox import Draft
 
@@ -281,6 +282,8 @@ class SubmissionReceipt:
     """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
     has_earlier_model: bool = False
     """Whether the batch names a model that was already on the chain. An audit shows that model's terms."""
+    folder: FolderSummary | None = None
+    """The paths and attachments that are public. None unless the folder was published as it is."""
 
     @property
     def batch(self) -> bytes | None:
@@ -337,5 +340,8 @@ class SubmissionReceipt:
             "batch": None if self.batch is None else self.batch.hex(),
             "title": self.title,
             "publication": self.publication,
+            "folder": None
+            if self.folder is None
+            else asdict(self.folder) | {"examples": list(self.folder.examples)},
             "link": self.link,
         }

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -25,6 +25,7 @@ from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedE
 from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
+from .attachment_upload import PublishedFiles, send_folder, send_list
 from .batch_parts import registered_parts
 from .batch_splitting_and_receipts import (
     MISSING,
@@ -284,8 +285,20 @@ class BatchDelivery:
         )
         # A run that was killed leaves no receipt.
         self._was_signed = self._group.statement(self._part_items[0].slot) is not None
+        self._listed = self._published_files()
         self._upload = UploadResult.from_json(before["objects"]) if before else UploadResult()
         self._update_receipt()
+
+    def _published_files(self) -> PublishedFiles | None:
+        folder = self._folder
+        if self.draft.file_list is None:
+            return None
+        data = (None if folder is None else folder.file_list) or self._group.file_list()
+        return (
+            None
+            if data is None
+            else PublishedFiles(data, Path(self.draft.path) if folder is None else folder.path)
+        )
 
     def keys_of(self, draft: Draft) -> Sequence[bytes]:
         """Return the key that signs the batch, followed by the earlier keys whose statements it may reuse."""
@@ -331,6 +344,7 @@ class BatchDelivery:
             can_regenerate=self.draft.can_regenerate,
             link=self._link,
             terms=self.draft.terms,
+            folder=None if self._listed is None else self._listed.summary,
             has_earlier_model=self.draft.has_earlier_model,
         )
         return self.receipt
@@ -586,7 +600,7 @@ class BatchDelivery:
 
         If the wait fails with a ClientError, the upload is still finished before the error is raised.
         """
-        sending = asyncio.create_task(self._send_objects())
+        sending = asyncio.create_task(self._send_files())
         try:
             await waiting
         except ClientError:
@@ -597,6 +611,24 @@ class BatchDelivery:
             await asyncio.wait([sending])
             raise
         await sending
+
+    async def _send_files(self) -> None:
+        """Upload the images. A file list goes before them, so that no early reader gets them without their paths."""
+        listed, first = self._listed, self._part_items[0].id
+        if listed is None or first is None:
+            await self._send_objects()
+            return
+        with closing(listed):
+            try:
+                with suppress(ClientError):  # `send_folder` tries again, and reports it
+                    await send_list(self._client, first, listed)
+                await self._send_objects()
+            finally:
+                self._upload = replace(self._upload, attachments=_INTERRUPTED, attachments_failed=True)
+            self._upload, warning = await send_folder(
+                self._client, self._part_items[0].id or first, listed, self._upload, self._on_progress
+            )
+        self._warnings += filter(None, (warning,))
 
     async def _send_objects(self) -> None:
         draft = self.draft
@@ -630,6 +662,7 @@ class BatchDelivery:
             self._on_progress,
             content_key=await in_thread(self._content_key) if draft.sealed else None,
             erased=erased,
+            listed=self._listed,
             is_repeat=is_repeat,
         )
         self._upload = UploadResult.from_json(sent)

@@ -17,6 +17,7 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from .attachment_erasure import attachment_warnings
 from .batch_parts import group_parts, whole_batch_parts
 from .key_rotation_lookup import predecessors
 from .outbox_archive import with_archived
@@ -118,6 +119,8 @@ async def erase(
     later = sum(item.request not in requests for item in withheld)
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
+    named = [(request.batch, request.record) for request in requests]
+    warnings += await attachment_warnings(client, target, named, is_erasure=True)
     sent = await _send(client, author, requests, withheld)
     await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
     if wait:

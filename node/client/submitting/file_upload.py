@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from ....consensus.image_records import Records
     from ..base.low_level_client import NodeApi
     from ..batch.batch_reader import BatchFolder
+    from .attachment_upload import PublishedFiles
     from .outbox import Draft
 
 UPLOADS_AT_ONCE: Final = 8
@@ -67,11 +68,13 @@ async def send_objects(
     content_key: bytes | None = None,
     erased: frozenset[bytes] = frozenset(),
     is_repeat: bool = False,
+    listed: PublishedFiles | None = None,
 ) -> dict[str, Any]:
     """Upload the batch's image files that the node lacks, encrypted if `content_key` is given.
 
     Files whose hashes are in `erased` are left out. If the batch was registered before (`is_repeat`), so are
-    those that were erased or withdrawn since. Return an `UploadResult` as JSON.
+    those that were erased or withdrawn since. A `listed` folder need not be decoded again.
+    Return an `UploadResult` as JSON.
     """
     unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
     upload = _Upload(client, len(unique), on_progress)
@@ -85,14 +88,20 @@ async def send_objects(
             upload.count(len(unique) - len(missing))
             if not missing:
                 return upload.result()
-        if folder is None:
-            folder = await read_again(draft)
-        hashes, read = _file_reader(draft, records, folder, content_key, remaining=unique if erased else None)
-        upload.names = dict(zip(hashes, folder.names, strict=True))
-        if missing is None:
-            await upload.run(([file] for file in read(folder, wanted=frozenset(unique))), UPLOADS_AT_ONCE)
+        wanted = frozenset(unique) if missing is None else missing
+        if listed is not None:
+            files = listed.images(wanted, upload.names)
         else:
-            await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
+            folder = folder or await read_again(draft)
+            hashes, read = _file_reader(
+                draft, records, folder, content_key, remaining=unique if erased else None
+            )
+            upload.names = dict(zip(hashes, folder.names, strict=True))
+            files = read(folder, wanted=wanted)
+        if missing is None:
+            await upload.run(([file] for file in files), UPLOADS_AT_ONCE)
+        else:
+            await upload.run(_groups(files), GROUPS_AT_ONCE)
     except ClientError as error:
         if error.message.startswith("objects-disabled") and content_key is None:  # retrying cannot help
             return UploadResult(skipped=error.diagnostics()).to_json()

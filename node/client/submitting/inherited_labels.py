@@ -1,4 +1,4 @@
-"""Finds the registration for which a folder's labels are meant, after its author has rotated the key.
+"""Finds the registration for which a folder's labels or attachments are meant, after its author has rotated the key.
 
 A node stores labels under the id of their batch. A second registration by the new key would therefore leave the
 first one, whose link others have, without labels. The node's answers are not verified, because they only decide
@@ -10,13 +10,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ....media.dataset.published_labels import RecordedFile
+from ....media.dataset.attachments import AttachmentKind, RecordedFile
 from ....media.dataset.title import title_in
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
 from .batch_splitting_and_receipts import split
 from .key_rotation_lookup import predecessors, stolen_since
-from .label_upload import labels_at_node
+from .label_upload import labels_at_node, state_of
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
@@ -53,6 +53,8 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
         return False
     stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
     details = stage.get("details", {}).items()
+    if RecordedFile.in_stage(details, AttachmentKind.FILE_LIST) != draft.file_list:
+        return False
     if RecordedFile.in_stage(details) != draft.published_labels:
         return False
     if draft.title not in {None, title_in(details)}:
@@ -60,4 +62,10 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
     since = await stolen_since(client, author)
     if since is not None and since <= status.height:
         return False
+    if draft.file_list is not None:
+        try:
+            await client.missing_attachments(part, [draft.file_list])
+        except ClientError as error:
+            return state_of(error) not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
+        return True
     return await labels_at_node(client, part) not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}

@@ -43,7 +43,7 @@ async def send_labels(
                 return replace(images, labels=text)
             await client.put_batch_labels(batch, data)
     except ClientError as error:
-        if (state := _state_of(error)) is UploadState.NOT_TAKEN:
+        if (state := state_of(error)) is UploadState.NOT_TAKEN:
             advice = "submit the folder again to a node that stores images and is newer than release 0.6.0"
             return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
         may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
@@ -59,11 +59,12 @@ async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:
     try:
         await client.batch_labels(batch)  # only the answer to GET has the error's code
     except ClientError as error:
-        return _state_of(error)
+        return state_of(error)
     return UploadState.HELD
 
 
-def _state_of(error: ClientError) -> UploadState:
+def state_of(error: ClientError) -> UploadState:
+    """Return what a node's refusal says about a batch's labels or attachments."""
     return _STATES.get(error.message.partition(":")[0], UploadState.UNKNOWN)
 
 
@@ -71,7 +72,7 @@ async def _lacks(client: NodeApi, batch: bytes) -> bool:
     try:
         await client.batch_labels(batch)
     except NotFoundError as error:
-        if _state_of(error) is not UploadState.FAILED:
+        if state_of(error) is not UploadState.FAILED:
             raise
         return True
     return False

@@ -266,6 +266,7 @@ async def batch_height(client: NodeApi, parts: Iterable[bytes]) -> int | None:
 
 async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, Any]) -> bool:
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
+    from .attachment_upload import PublishedFiles, lacks_attachments
     from .label_upload import labels_at_node
 
     upload = UploadResult.from_json(receipt["objects"])
@@ -273,6 +274,9 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
         files = await files_at_node(client, group.records().file_hashes())
         if files is UploadState.FAILED:
             return True
+    if upload.attachments is not None and (data := await in_thread(group.file_list)) is not None:
+        listed = PublishedFiles(data, Path(group.draft().path))
+        return await lacks_attachments(client, bytes.fromhex(receipt["batches"][0]), listed, upload)
     if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and _can_read(group):
         return await labels_at_node(client, bytes.fromhex(receipt["batches"][0])) is UploadState.FAILED
     return False

@@ -10,6 +10,7 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/batch.json     the batch's description (see `Draft`)
     outbox/groups/NAME/records.bin    each image's pixel hash and file hash
     outbox/groups/NAME/looks.bin      the perceptual hashes, for public batches
+    outbox/groups/NAME/file-list      the file list, for a folder that is published as it is
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
     outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal
@@ -134,6 +135,13 @@ class Draft:
         from ....media.dataset.published_labels import RecordedFile
 
         return RecordedFile.in_stage(self._details(self.clustering))
+
+    @property
+    def file_list(self) -> RecordedFile | None:
+        """The hash and size of the batch's file list, if a stage records one."""
+        from ....media.dataset.attachments import AttachmentKind, RecordedFile
+
+        return RecordedFile.in_stage(self._details(self.clustering), AttachmentKind.FILE_LIST)
 
     @property
     def title(self) -> str | None:
@@ -280,7 +288,9 @@ class Outbox:
         """Return the outbox of a data directory."""
         return cls(data_dir.root / FOLDER)
 
-    def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> OutboxBatch:
+    def keep(
+        self, draft: Draft, records: Records, looks: tuple[bytes, ...], file_list: bytes | None = None
+    ) -> OutboxBatch:
         """Save a batch to disk before it is sent, and return its folder. A batch that is already saved is reused.
 
         `draft` describes the batch. `records` are its images' exact hashes, and `looks` their perceptual
@@ -306,6 +316,8 @@ class Outbox:
             write_durably(scratch / "records.bin", records.packed)
             if draft.public:
                 write_durably(scratch / "looks.bin", b"".join(looks))
+            if file_list is not None:
+                write_durably(scratch / "file-list", file_list)
             write_durably(scratch / "batch.json", _encode(draft.to_json()))
             scratch.rename(group.path)
         sync_folder(group.path.parent)
@@ -468,6 +480,15 @@ class OutboxBatch:
         except FileNotFoundError:
             return ()
         return tuple(packed[start : start + HASH_BYTES] for start in range(0, len(packed), HASH_BYTES))
+
+    def file_list(self) -> bytes | None:
+        """Return the batch's file list, or None if it has none. Raise CheckFailedError if it is damaged."""
+        if (recorded := self.draft().file_list) is None:
+            return None
+        with suppress(FileNotFoundError):
+            if (data := recorded.original((self.path / "file-list").read_bytes())) is not None:
+                return data
+        raise _damaged(str(self.path / "file-list"), "it is missing or changed")
 
     def set_network(self, network: bytes) -> None:
         """Record in the saved batch.json which network the batch is submitted to."""

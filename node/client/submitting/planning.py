@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
+from ..base.errors import UsageError
 from .batch_splitting_and_receipts import make_draft, records_per_part, split
 
 if TYPE_CHECKING:
     from ....consensus.params import Genesis
+    from ....media.dataset.file_list import FolderSummary
     from ....media.marks.generator_model import Model
     from ..batch.batch_reader import BatchFolder
     from .delivery import Progress
@@ -30,6 +32,7 @@ class DraftOptions(TypedDict, total=False):
     upload: bool
     model: Model | str | None
     title: str | None
+    terms: str | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +62,9 @@ class BatchPlan:
     """The files that would not be submitted."""
     warnings: tuple[str, ...]
     title: str | None = None
+    terms: str | None = None
+    folder: FolderSummary | None = None
+    """The paths and attachments that would become public. None unless the folder is published as it is."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""
@@ -74,7 +80,12 @@ class BatchPlan:
 
 
 def load_batch(
-    images: Path | bytes | Iterable[Path | bytes], on_progress: Progress, *, skip_damaged: bool
+    images: Path | bytes | Iterable[Path | bytes],
+    on_progress: Progress,
+    *,
+    skip_damaged: bool,
+    publish_folder: bool = False,
+    attach: Sequence[str] = (),
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
     from ..batch.batch_reader import read_batch, read_images
@@ -82,6 +93,17 @@ def load_batch(
     def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
 
+    if attach and not publish_folder:
+        raise UsageError(
+            "--attach needs --publish-folder, which makes all paths and files of the folder public"
+        )
+    if publish_folder:
+        from ..batch.published_folder import read_published_folder
+
+        if not isinstance(images, Path):
+            raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
+        patterns = [attach] if isinstance(attach, str) else attach
+        return read_published_folder(images, patterns, on_progress, skip_damaged=skip_damaged)
     if isinstance(images, Path):
         return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
     listed = [images] if isinstance(images, bytes | str) else list(images)
@@ -101,6 +123,7 @@ def draft_batch(
     upload: bool = True,
     model: Model | str | None = None,
     title: str | None = None,
+    terms: str | None = None,
 ) -> tuple[BatchFolder, Draft]:
     """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
 
@@ -111,9 +134,13 @@ def draft_batch(
     from ....media.marks.generator_model import Model
     from ..batch.apply_privacy_level import apply_publication
     from ..batch.attach_model import with_model
+    from ..batch.attach_terms import with_terms
     from ..batch.attach_title import with_title
 
-    folder = with_title(with_model(folder, None if model is None else Model.of(model)), title)
+    folder = with_title(
+        with_terms(with_model(folder, None if model is None else Model.of(model)), terms), title
+    )
+    folder = _with_file_list(folder, is_withheld=private or encrypt or unpublished or not folder.public)
     folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
     return folder, make_draft(
         folder,
@@ -128,8 +155,31 @@ def draft_batch(
     )
 
 
+def check_folder_is_public(*, publish_folder: bool, is_withheld: bool) -> None:
+    """Refuse to publish the folder of a batch whose images are not published."""
+    if publish_folder and is_withheld:
+        raise UsageError(
+            "--publish-folder makes all paths and files public, so it cannot be used for a private, unpublished "
+            "or encrypted batch, or for anonymised photographs",
+            advice="leave it out",
+        )
+
+
+def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
+    from ....media.dataset.attachments import AttachmentKind, RecordedFile
+    from ..batch.attach_title import with_details
+
+    if folder.file_list is None:
+        return folder
+    check_folder_is_public(publish_folder=True, is_withheld=is_withheld)
+    details = RecordedFile.of(folder.file_list).details(AttachmentKind.FILE_LIST)
+    return with_details(folder, details, option="--publish-folder")
+
+
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
+    from ....media.dataset.file_list import FileList
+
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(
         network_id=genesis.network_id,
@@ -147,4 +197,6 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         left_out=tuple(folder.omitted),
         warnings=folder.warnings,
         title=draft.title,
+        terms=draft.terms,
+        folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
     )

@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from ....consensus.audit.model_terms import TERMS
 from ....media.dataset.title import TITLE_STAGE_NAME
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, UnreachableError, UsageError
+from .batch_terms import has_other_terms, terms_are_fixed
 from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
 from .file_upload import max_file_bytes
@@ -76,7 +78,7 @@ class Submitter:
             UnreachableError
         ):  # the batch goes into the outbox, and is checked when it is delivered
             await check_produced_batch(self.client, self.outbox, draft)
-        if draft.published_labels is not None and not self.lineage:
+        if (draft.published_labels or draft.file_list) and not self.lineage:
             from .inherited_labels import keys_back_to_author
 
             if lineage := await keys_back_to_author(self.client, folder, draft):
@@ -89,7 +91,16 @@ class Submitter:
     ) -> SubmissionReceipt:
         """Save and send the batch that `draft_batch` has made of `folder` and `options`."""
         records = await self._encrypted_records(folder) if draft.sealed else folder.records
-        group = await in_thread(self.outbox.keep, draft, records, folder.looks)
+        keep, has_terms = (
+            partial(self.outbox.keep, draft, records, folder.looks, folder.file_list),
+            options.get("terms"),
+        )
+        group = await in_thread(keep)
+        if has_terms and group.draft().terms != draft.terms:
+            if group.is_signed:
+                raise terms_are_fixed(draft)
+            await in_thread(group.drop)
+            group = await in_thread(keep)
         if options.get("title") is not None:
             check_same_title(draft, group.draft().title)
         if options.get("model") is not None and not _models(draft) <= _models(group.draft()):
@@ -97,7 +108,12 @@ class Submitter:
                 f"the images of {folder.path} were already submitted with another model or with none",
                 advice="a registration cannot be changed; leave out --model to get its receipt",
             )
-        return await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
+        receipt = await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
+        earlier = None if any(group.path.glob("part-*.statement")) else receipt.parts[0].id
+        if has_terms and earlier is not None and await has_other_terms(self.client, draft, earlier):
+            await in_thread(group.drop)  # it only repeats a registration from another outbox
+            raise terms_are_fixed(draft)
+        return receipt
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
         """Encrypt a batch's images, and return the records to register, with the hashes of the encrypted files.
@@ -317,7 +333,11 @@ def _models(draft: Draft) -> set[tuple[object, ...]]:
     The flag for partly AI-generated images is left out, because earlier releases did not record it.
     """
     return {
-        (stage.name, stage.artifact, frozenset(stage.details) - {COMPOSITE_DETAIL})
+        (
+            stage.name,
+            stage.artifact,
+            frozenset(item for item in stage.details if item[0] != TERMS) - {COMPOSITE_DETAIL},
+        )
         for stage in draft.stages
         if stage.name != TITLE_STAGE_NAME
     }

@@ -1,4 +1,4 @@
-"""Says what a submission delivered besides its statements: the image files and the published labels.
+"""Says what a submission delivered besides its statements: the image files, published labels and attachments.
 
 Receipts have this result as the JSON object `objects`, whose keys and texts are released. Only this module interprets
 that object. All other code asks an `UploadResult`.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final, Self
 
@@ -17,6 +17,8 @@ KEPT_BACK: Final = "not asked for"
 PRIVATE: Final = "a private batch"
 NOT_PUBLISHED: Final = "the files are not published"
 
+ATTACHMENTS_HELD: Final = "held"
+ONLY_LIST_HELD: Final = "only the file list was asked for"
 LABELS_HELD: Final = "held"
 LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
 LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
@@ -70,6 +72,10 @@ class UploadResult:
     """`held`, or why the labels were not uploaded. None if that was not tried."""
     labels_failed: bool = False
     """Whether another upload of the labels may succeed."""
+    attachments: str | None = None
+    """`held`, or why the file list and its attachments were not all uploaded. None for a batch without a list."""
+    attachments_failed: bool = False
+    """Whether another upload of those may succeed."""
 
     @classmethod
     def from_json(cls, objects: Mapping[str, Any]) -> Self:
@@ -87,7 +93,7 @@ class UploadResult:
     @property
     def is_begun(self) -> bool:
         """Whether an upload was tried or deliberately left out."""
-        return self != UploadResult()
+        return replace(self, attachments=None, attachments_failed=False) != UploadResult()
 
     @property
     def files_state(self) -> UploadState:
@@ -120,6 +126,11 @@ class UploadResult:
         return UploadState.UNREADABLE
 
     @property
+    def lacks_attachments(self) -> bool:
+        """Whether the batch has a file list, and the node lacks that or some attachments."""
+        return self.attachments not in {None, ATTACHMENTS_HELD}
+
+    @property
     def is_refusal_lasting(self) -> bool:
         """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
         return _LASTING_REFUSAL.search(self.labels or "") is not None
@@ -127,4 +138,4 @@ class UploadResult:
     @property
     def needs_retry(self) -> bool:
         """Whether something is missing that the same node may accept later."""
-        return UploadState.FAILED in {self.files_state, self.labels_state}
+        return self.attachments_failed or UploadState.FAILED in {self.files_state, self.labels_state}

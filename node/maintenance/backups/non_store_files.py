@@ -16,10 +16,13 @@ from pathlib import Path
 from typing import Final
 
 from ....consensus.base.hashing import sha256
-from ....media.files.atomic_write import Durability, sync_folder, write_file
+from ....media.dataset.attachments import PIECE_BYTES
+from ....media.files.atomic_write import Durability, staged, sync_folder, write_file
 from ....media.files.cut_short import is_cut_short
 from ....media.files.synced import sync_files, sync_tree
 from ....media.files.temporary import is_temporary, temporary_folder
+from ...image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from ...image_store.attached_files import has_hash
 from ...keys.node_key import NODE_KEY_FILE
 from ...mining import recent_peers
 from ...settings.data_dir import PRIVATE_MODE, DataDir
@@ -293,6 +296,7 @@ def _copy(
     copied with the backup API.
     """
     files = size_bytes = 0
+    shared: dict[str, Path] = {}
     with reading():
         folders, paths = [folder for folder, _ in _walk(source)], list(map(str, files_in(source)))
     for folder in folders:
@@ -310,16 +314,11 @@ def _copy(
             files += 1
             continue
         try:
-            with reading():
-                state, content = file.stat(), file.read_bytes()
-        except FileNotFoundError:  # a running node removed it meanwhile
-            continue
-        copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-        mode = PRIVATE_FILE_MODE if item.is_private else state.st_mode & 0o777
-        # Longer votes replace shorter ones, which a power cut must not take along.
-        durability = Durability.CONTENT if item.is_appended else Durability.NONE
-        write_file(copy, content, mode=mode, durability=durability, modified_s=int(state.st_mtime))
-        size_bytes += len(content)
+            size_bytes += _copy_file(item, file, copy, reading, shared)
+        except FileNotFoundError as error:
+            if error.filename != str(file):
+                raise
+            continue  # a running node removed it meanwhile
         files += 1
     _sync(target, [target / Path(folder).relative_to(source) for folder in folders])
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
@@ -347,6 +346,36 @@ def _subfolders(top: Path) -> set[Path]:
     return {Path(folder).relative_to(top) for folder, _ in _walk(top)}
 
 
+def _copy_file(item: BackupItem, file: Path, copy: Path, reading: Access, shared: dict[str, Path]) -> int:
+    """Copy a file of any size, and return that. `shared` has the copies of attachments that several batches have."""
+    with reading():
+        stream = file.open("rb")
+    with stream:
+        state = os.fstat(stream.fileno())
+        copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+        if state.st_nlink > 1 and _is_attached(file):
+            with suppress(OSError):  # this is the first copy, or the disk has no hard links
+                copy.hardlink_to(shared.setdefault(f"{state.st_ino} {file.name}", copy))
+                return state.st_size
+        mode, time_s = PRIVATE_FILE_MODE if item.is_private else state.st_mode & 0o777, int(state.st_mtime)
+        if state.st_size > PIECE_BYTES and _is_attached(file):
+            with staged(copy) as temporary:
+                temporary.touch(mode | 0o200)
+                with temporary.open("wb") as written:
+                    shutil.copyfileobj(stream, written)
+                os.utime(temporary, (time_s, time_s))
+            return state.st_size
+        content = stream.read()
+    # Longer votes replace shorter ones, which a power cut must not take along.
+    durability = Durability.CONTENT if item.is_appended else Durability.NONE
+    write_file(copy, content, mode=mode, durability=durability, modified_s=time_s)
+    return len(content)
+
+
+def _is_attached(file: Path) -> bool:
+    return file.parts[-4:-2] == ("objects", ATTACHED_FOLDER)
+
+
 def _sync(target: Path, folders: list[Path]) -> None:
     """Sync a copied file, or a copied folder with those of its `folders` that are links to other disks."""
     if not folders:
@@ -360,6 +389,15 @@ def _repairs(file: Path, copy: Path, reading: Access) -> bool:
     """Return whether the existing `copy` is only the start of `file`, or lacks the hash by which both are named."""
     if not copy.is_file():
         return False
+    if _is_attached(file):  # it may be too large for the memory
+        try:
+            digest = bytes.fromhex(file.name)
+        except ValueError:  # an unfinished upload
+            return False
+        if has_hash(copy, digest):
+            return False
+        with reading():
+            return has_hash(file, digest)
     found = copy.read_bytes()
     if sha256(found).hex() == copy.name:
         return False

@@ -31,6 +31,7 @@ from .claimed_batch import is_misnamed
 from .exact_folder import with_exactness
 from .file_matching import BatchMatcher, Match, Stray, moved
 from .image_stream import from_thread, with_audits
+from .list_matching import ListMatcher, open_list_matcher
 from .member_audit import is_proven_gone, member_audit, own_claim
 from .results import BatchAudit, RegenerationTally
 
@@ -51,8 +52,10 @@ _PROBLEMS: Final = {
 
 async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Contents | None) -> BatchAudit:
     """Check a folder against a verified batch or, without a folder, the batch's pixel hashes."""
-    files = None
-    if folder is not None:
+    files: BatchMatcher | ListMatcher | None = None
+    if folder is not None and folder.is_listed:
+        files = await open_list_matcher(folder, batch, options.trust.client, subset=options.subset)
+    elif folder is not None:
         files = await in_thread(partial(BatchMatcher, folder, batch, subset=options.subset))
         await files.find_published_labels(options.trust.client)
     with Regenerator(options.trust.client, options.policy) as regenerator:
@@ -77,7 +80,7 @@ class _BatchCheck:
         options: AuditOptions,
         batch: RegisteredBatch,
         regenerator: Regenerator,
-        files: BatchMatcher | None,
+        files: BatchMatcher | ListMatcher | None,
     ) -> None:
         self._options = options
         self._trust = options.trust
@@ -124,7 +127,9 @@ class _BatchCheck:
             source=self._trust.source,
         )
 
-    def _with_files(self, found: BatchAudit, files: BatchMatcher) -> BatchAudit:
+    def _with_files(self, found: BatchAudit, files: BatchMatcher | ListMatcher) -> BatchAudit:
+        if isinstance(files, ListMatcher):
+            return files.added_to(replace(found, further_data=self._tally.further_data))
         contents = files.contents
         card = check_card(contents, [registered_terms(part.provenance) for part in self._batch.parts])
         labels, not_checked = files.check_labels(), contents.unchecked_files(card.loaded_anyway)
@@ -165,7 +170,7 @@ class _BatchCheck:
                 is_drawn = secrets.randbelow(others) < SAMPLE_IMAGES
             yield _Job(member=match.member, match=match, is_drawn=is_drawn)
 
-    def _absent(self, files: BatchMatcher) -> Iterator[_Job]:
+    def _absent(self, files: BatchMatcher | ListMatcher) -> Iterator[_Job]:
         """Yield the absent images. Of a subset, which may lack any, only those count that are said to be gone."""
         for stem, member in files.members.items():
             if stem not in files.found and (
@@ -267,6 +272,8 @@ class _BatchCheck:
             self._note(ImageProblem.MISSING, instead)  # that file has a line of its own
             return None
         name, text = f"{IMAGES}/{member.stem}.png", "this image of the batch is missing from the folder"
+        if isinstance(self._files, ListMatcher):
+            name = self._files.path_of(member)
         return self._problem(name, ImageProblem.MISSING, text, member.record.pixel_hash, None)
 
     def _report_stray(self, stray: Stray) -> None:

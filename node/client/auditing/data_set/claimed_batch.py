@@ -15,6 +15,7 @@ from .....consensus.image_records import RECORD_BYTES
 from .....media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
 from .....media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
 from .....media.errors import FileRejected
+from .....media.files.listed_paths import OWN_REGISTRATION
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import NotFoundError, UsageError
 from ..image.registration_evidence import CLAIMS_MAX
@@ -80,9 +81,10 @@ def is_misnamed(folder: Contents, batch: RegisteredBatch) -> bool:
 
 def named_in(folder: Contents) -> FolderRegistration | None:
     """Return what a folder's registration file says, if it has one. Raise UsageError if that is damaged."""
-    text = folder.read_text(REGISTRATION_FILE, FILE_BYTES_MAX)
+    name = OWN_REGISTRATION if folder.is_listed else REGISTRATION_FILE
+    text = folder.read_text(name, FILE_BYTES_MAX)
     try:
-        return None if text is None else parse_registration(text, folder.subject_prefix + REGISTRATION_FILE)
+        return None if text is None else parse_registration(text, folder.subject_prefix + name)
     except FileRejected as error:
         raise UsageError(error.message, advice=error.hint) from error
 

@@ -17,6 +17,7 @@ from .....media.dataset.layout import PROOF_FILE
 from .....media.dataset.reader import open_data_set
 from .....media.errors import ExplainedError
 from .....media.files.file_sources import read_path
+from .....media.files.listed_paths import OWN_PROOF
 from .batch_proofs import named_by
 from .image_stream import decode_entries
 
@@ -78,8 +79,9 @@ def _fetched_proofs(
     """
     sources = {(item.batch, item.network): item for item in fetched if item.network != but_network}
     folders = [item.folder for item in sources.values() if item.folder is not None]
-    files = [folder / PROOF_FILE for folder in (*folders, *near.absolute().parents[:2])]
-    files += sorted(Path().absolute().glob(f"*/{PROOF_FILE}")) if sources else ()
+    names = (PROOF_FILE, OWN_PROOF)
+    files = [folder / name for folder in (*folders, *near.absolute().parents[:2]) for name in names]
+    files += sorted(file for name in names for file in Path().absolute().glob(f"*/{name}")) if sources else ()
     for file in dict.fromkeys(files) if sources else ():
         with suppress(ExplainedError, ConsensusError, OSError):
             if file.is_file():

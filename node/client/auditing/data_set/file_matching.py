@@ -20,7 +20,7 @@ from .....media.errors import FileRejected
 from .....media.files.image_finder import join_names
 from .....media.formats.identification import IMAGE_SUFFIXES
 from .....media.verdict.record_match import is_file_of
-from ...base.errors import UsageError
+from ...base.errors import ClientError, UsageError
 from ..image.bulk_audit import ImageProblem
 from .image_stream import decode_entries
 from .label_comparison import LabelCheck, LabelComparison
@@ -67,7 +67,7 @@ class Stray:
     problem: ImageProblem
     text: str
     image: AuditedImage | None = None
-    error: UsageError | None = None
+    error: ClientError | None = None
 
 
 class BatchMatcher:

@@ -112,6 +112,8 @@ class BatchAudit:
     """The further files that are allowed, but were compared with nothing, such as notes. An exact folder has none."""
     causes: Mapping[str, str] = field(default_factory=dict)
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
+    attachments: int | None = None
+    """In a folder with a file list, how many attachments have their listed hashes. Nothing else is known of them."""
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
     added: tuple[str, ...] = ()
@@ -177,6 +179,8 @@ class BatchAudit:
     @property
     def is_complete(self) -> bool:
         """Whether every image is there, except for those that signed statements show to be withdrawn or erased."""
+        if self.attachments is not None and ImageProblem.MISSING in self.problems:
+            return False
         return not self.missing and (self.withdrawals_proven or not self.excused)
 
     @property

@@ -1,0 +1,161 @@
+"""Finds what an author must not publish in an attachment by mistake: a private key, or packed images.
+
+Images inside an archive or a table would not be registered, so nobody could audit or erase one of them. This guards
+against accidents. It is no search for data that somebody has hidden.
+"""
+
+from __future__ import annotations
+
+import bz2
+import codecs
+import gzip
+import io
+import lzma
+import re
+import tarfile
+import zipfile
+import zlib
+from collections.abc import Iterator
+from typing import IO, Final, cast
+
+from ..files.tar_archive import BLOCK_BYTES, is_tar
+from ..files.unreadable_forms import why_unreadable
+from ..files.zip_archive import ARCHIVE_STARTS, MAX_NESTING
+from ..files.zip_bomb_limits import NestingBudget
+from ..formats.identification import format_of
+from .attachments import ATTACHMENT_BYTES_MAX, pieces_of
+from .columnar_files import describe_columnar, read_rows
+from .forms import is_columnar
+
+UNPACKED_BYTES_MAX: Final = 4 * ATTACHMENT_BYTES_MAX
+"""Most bytes that are unpacked from one attachment."""
+
+_KEY: Final = "it holds a private key; move it out of the folder"
+_IMAGES: Final = "it holds images, which would not be registered; unpack them, or move it out of the folder"
+_CLOSED: Final = "it is an archive that cannot be checked for images; unpack it, or move it out of the folder"
+
+_OVERLAP_BYTES: Final = 512
+_TEXT_KEYS: Final = (
+    re.compile(
+        rb"-----BEGIN [A-Z0-9 ]{0,20}PRIVATE KEY(?: BLOCK)?-----.{0,300}?[A-Za-z0-9+/]{20}", re.DOTALL
+    ),
+    re.compile(rb"PuTTY-User-Key-File-\d: "),
+    re.compile(rb"AGE-SECRET-KEY-1[0-9A-Z]{58}"),
+)
+_DER_KEY: Final = re.compile(
+    rb"\x30(?:[\x20-\x7f]|\x81.|\x82..)\x02\x01(?:\x00\x30.\x06|\x00\x02[\x81\x82]|\x01\x04[\x20\x30\x42]|\x03\x30\x82)",
+    re.DOTALL,
+)
+"""Matches the start of a binary key in PKCS #8, PKCS #1, SEC 1 or PKCS #12."""
+_TABLE: Final = re.compile(
+    r"\.(csv|tsv|txt|json|jsonl|ndjson|sqlite3?|db|mdb|h5|hdf5|tfrecords?|rec|pkl|pickle)(\.(gz|bz2|xz))?\Z",
+    re.IGNORECASE,
+)
+_IMAGES_IN_TABLE: Final = (
+    *(
+        re.compile(rb"%b(?<![A-Za-z0-9+/]%b)[A-Za-z0-9+/]{40}" % (start, start))
+        for start in (rb"iVBORw0KGgo", rb"/9j/[247][A-Za-z]", rb"R0lGOD[dl]h", rb"UklGR.{6}XRUJQ")
+    ),
+    re.compile(rb"\x89PNG\r\n\x1a\n"),
+    re.compile(rb"\xff\xd8\xff[\xe0\xe1]..(?:JFIF|Exif)\x00", re.DOTALL),
+)
+"""Match an image in base64 or as it is. Each begins with fixed bytes, which makes the search fast."""
+_PREVIEWS: Final = ("docProps/thumbnail.", "Thumbnails/thumbnail.")
+"""Where office programs keep the preview of a document."""
+_ARCHIVE_ERRORS: Final = (
+    *(zipfile.BadZipFile, tarfile.TarError, zlib.error, lzma.LZMAError),
+    *(EOFError, OSError, RuntimeError, ValueError),
+)
+
+
+def why_not_attached(name: str, file: IO[bytes]) -> str | None:
+    """Return why a seekable file must not become an attachment, with the next step, or None if it may.
+
+    Raises:
+        FileRejected: a Parquet or Arrow file is damaged.
+        MissingPackageError: there is such a file, and `pyarrow` is not installed.
+    """
+    return _Search().run(name, file, depth=0)
+
+
+class _Search:
+    def __init__(self) -> None:
+        self._read_bytes = 0
+
+    def run(self, name: str, file: IO[bytes], *, depth: int) -> str | None:
+        head = file.read(BLOCK_BYTES)
+        file.seek(0)
+        if format_of(head) is not None:
+            return _IMAGES if depth and not name.startswith(_PREVIEWS) else None
+        if _DER_KEY.match(head):
+            return _KEY
+        if is_columnar(name, head):
+            return _IMAGES if _has_image_column(name, file) else None
+        if (members := _members(name, file, head)) is not None:
+            return self._in_archive(members, depth)
+        return why_unreadable(head) or self._in_bytes(name, file, head)
+
+    def _in_archive(self, members: Iterator[tuple[str, IO[bytes]]], depth: int) -> str | None:
+        if depth > MAX_NESTING:
+            return _CLOSED
+        try:
+            return next(filter(None, (self.run(*member, depth=depth + 1) for member in members)), None)
+        except _ARCHIVE_ERRORS:
+            return _CLOSED
+
+    def _in_bytes(self, name: str, file: IO[bytes], head: bytes) -> str | None:
+        is_wide = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        images, text = _IMAGES_IN_TABLE if _TABLE.search(name) else (), b""
+        for piece in pieces_of(file):
+            self._read_bytes += len(piece)
+            if self._read_bytes > UNPACKED_BYTES_MAX:
+                return _CLOSED
+            text = text[-_OVERLAP_BYTES:] + (piece.replace(b"\0", b"") if is_wide else piece)
+            text = text.replace(b"\\/", b"/")  # as some programs write JSON
+            if any(pattern.search(text) for pattern in _TEXT_KEYS):
+                return _KEY
+            if any(pattern.search(text) for pattern in images):
+                return _IMAGES
+        return None
+
+
+def _members(name: str, file: IO[bytes], head: bytes) -> Iterator[tuple[str, IO[bytes]]] | None:
+    """Return the files in an archive or a compressed file, or None for any other file."""
+    if head.startswith(ARCHIVE_STARTS):
+        return _zip_members(file)
+    if is_tar(head):
+        return _tar_members(file)
+    for start, module in ((rb"\x1f\x8b\x08", gzip), (rb"BZh[1-9]1AY", bz2), (rb"\xfd7zXZ\x00", lzma)):
+        if re.match(start, head):
+            return iter([(name, cast("IO[bytes]", module.open(file)))])
+    return None
+
+
+def _zip_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
+    with zipfile.ZipFile(file) as archive:
+        for member in archive.infolist():
+            with archive.open(member) as inner:
+                yield member.filename, inner
+
+
+def _tar_members(file: IO[bytes]) -> Iterator[tuple[str, IO[bytes]]]:
+    with tarfile.open(fileobj=file, mode="r:") as archive:
+        for member in archive:
+            if member.isfile() and (inner := archive.extractfile(member)) is not None:
+                yield member.name, inner
+
+
+def _has_image_column(name: str, file: IO[bytes]) -> bool:
+    """Search all binary values of a Parquet or Arrow file, and the text of its first row."""
+    budget = NestingBudget()
+    budget.add_outer(file.seek(0, io.SEEK_END))
+    has_files = describe_columnar(file, name).has_files
+    for number, row in enumerate(read_rows(file, name, budget)):
+        text = b"" if number else ascii(row.labels).encode()
+        if any(pattern.search(text) for pattern in _IMAGES_IN_TABLE):
+            return True
+        if any(data and format_of(data) for _, data in row.files):
+            return True
+        if not has_files:
+            break
+    return False

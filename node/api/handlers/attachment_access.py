@@ -1,0 +1,172 @@
+"""Applies the rules for attached files to one request. All routes for labels and attachments go through it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final, Self, TypeVar
+
+from aiohttp import web
+
+from ....consensus.statement import Statement
+from ....consensus.withhold_or_erase_requests import FileState
+from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
+from ....media.dataset.file_list import LIST_BYTES_MAX
+from ....media.dataset.published_labels import FILE_BYTES_MAX
+from ....media.formats.identification import format_of
+from ...image_store.attachment_status import AttachingBatch
+from ...image_store.label_status import parts_of
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import ApiProblem, batch_not_found
+from ..base.image_file_storage import ImageFileStore, storage_error
+from ..base.parameters import path_hash
+from ..views.served_folder import ServedFolder, is_hidden, is_served, is_withheld
+from .bulk_uploads import held_objects
+from .server_config_and_context import ApiContext, context_of
+from .upload_policy import UploadPolicy, waiting_batches
+
+T = TypeVar("T")
+
+_BYTES_MAX: Final = {AttachmentKind.LABELS: FILE_BYTES_MAX, AttachmentKind.FILE_LIST: LIST_BYTES_MAX}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttachmentAccess:
+    """The batch that a request names, on the chain or in the mempool. The methods raise `ApiProblem`."""
+
+    context: ApiContext
+    objects: ImageFileStore
+    batch: AttachingBatch
+
+    @classmethod
+    async def of(cls, request: web.Request) -> Self:
+        named, context, objects = path_hash(request, "id"), context_of(request), held_objects(request)
+        # The mempool is read first, so that a statement which is mined in between is not missed.
+        waiting, pool = dict[bytes, Statement](), context.node.pool
+        if (pending := pool.get_by_id(named)) is not None and (header := pending.header.batch) is not None:
+            found = map(pool.get_by_id, (named, header.model, header.clustering))
+            waiting = {statement.id: statement for statement in found if statement is not None}
+        batch = await context.reader.view(lambda snapshot: _read(snapshot, named, waiting))
+        if batch is None:
+            raise batch_not_found(named)
+        return cls(context=context, objects=objects, batch=batch)
+
+    def labels(self) -> RecordedFile:
+        """Return the batch's file of published labels."""
+        if (recorded := self.batch.recorded.get(AttachmentKind.LABELS)) is None:
+            raise ApiProblem(
+                404, "labels-not-published", f"batch {self.batch.id.hex()} has no published labels"
+            )
+        return recorded
+
+    def lacking(self, what: str) -> ApiProblem:
+        """Return the error for a file that this node does not have, or does not show."""
+        text = (
+            f"this node lacks {what} of batch {self.batch.id.hex()}; ask the node to which it was submitted"
+        )
+        return ApiProblem(404, "object-not-available", text)
+
+    async def served(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return those of the batch's files that may be sent, if they are here."""
+
+        def decide(snapshot: ChainSnapshot) -> set[bytes]:
+            kinds = self._check_standing(snapshot, digests)
+            if any(is_hidden(snapshot, self.objects, self.batch, kind) for kind in kinds):
+                return set()
+            return {item for item in digests if not is_withheld(snapshot, self.objects, self.batch.id, item)}
+
+        return await self.context.reader.view(decide)
+
+    async def check_wanted(self, files: Sequence[RecordedFile]) -> None:
+        """Refuse files that neither the batch's stage nor its list has, and those of a batch that is gone."""
+        digests = [file.digest for file in files]
+        await self.context.reader.view(lambda snapshot: self._check_standing(snapshot, digests))
+        await self.context.reader.transfer(lambda: self._check_recorded(files))
+
+    def _check_standing(self, snapshot: ChainSnapshot, digests: Collection[bytes]) -> set[AttachmentKind]:
+        kinds = set(map(self.batch.kind_of, digests))
+        for kind in kinds:
+            if kind not in self.batch.recorded:
+                raise ApiProblem(404, "not-attached", f"batch {self.batch.id.hex()} has no such attachment")
+            if (gone := self.batch.why_gone(snapshot.chain, snapshot.files, kind)) is not None:
+                raise ApiProblem(410, str(gone), _why_gone(gone, kind))
+        return kinds
+
+    def _check_recorded(self, files: Sequence[RecordedFile]) -> None:
+        for file in files:
+            kind = self.batch.kind_of(file.digest)
+            recorded, limit = self.batch.recorded[kind], _BYTES_MAX.get(kind, ATTACHMENT_BYTES_MAX)
+            if recorded.size_bytes > limit:
+                text = f"the recorded file has {recorded.size_bytes:,} bytes, and the limit is {limit:,}"
+                raise ApiProblem(413, "oversized", text, expected=limit, got=recorded.size_bytes)
+            if file.digest == recorded.digest:
+                is_signed = file == recorded
+            else:
+                is_signed = ServedFolder(batch=self.batch.id, recorded=recorded, objects=self.objects).lists(
+                    file
+                )
+            if not is_signed:
+                text = "neither the batch's stage nor a valid file list on this node has this hash and size"
+                raise ApiProblem(422, "object-mismatch", text, got=file.digest.hex())
+
+    async def refused(self, starts: Mapping[bytes, bytes]) -> set[bytes]:
+        """Return the images that must not become attachments, given the beginnings of files by their hashes."""
+        images = [digest for digest, start in starts.items() if format_of(start) is not None]
+        waiting = waiting_batches(self.context) if images else ()
+
+        def decide(snapshot: ChainSnapshot) -> set[bytes]:
+            statuses = zip(images, map(UploadPolicy(snapshot, waiting).status, images), strict=True)
+            closed = {item for item, status in statuses if status and status.state is not FileState.PUBLISHED}
+            return closed.union(filter(self.objects.hides, images))
+
+        return await self.context.reader.view(decide)
+
+    async def check_not_refused(self, digest: bytes, start: bytes) -> None:
+        """Do what `refused` does for one file."""
+        if await self.refused({digest: start}):
+            text = f"the image {digest.hex()} is erased, withdrawn, hidden or not published"
+            raise ApiProblem(403, "image-withheld", text)
+
+    async def sources(self, digests: Collection[bytes]) -> dict[bytes, bytes]:
+        """Return for each file another batch from which it may be taken: the author's own, or one that hands it out."""
+
+        def decide(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
+            read = cache(lambda other: _read(snapshot, other, {}))
+
+            @cache
+            def may_share(other: bytes, kind: AttachmentKind) -> bool:
+                found = read(other)
+                if found is None:
+                    return False
+                return found.author == self.batch.author or is_served(snapshot, self.objects, found, kind)
+
+            return {
+                digest: other
+                for digest in digests
+                for other in self.objects.files.listed.batches_attaching(digest)
+                if (source := read(other)) is not None
+                and may_share(other, source.kind_of(digest))
+                and not is_withheld(snapshot, self.objects, other, digest)
+            }
+
+        return await self.context.reader.view(decide)
+
+    async def store(self, write: Callable[[], T], size_bytes: int) -> T:
+        """Run a function that writes to the disk."""
+        try:
+            return await self.context.reader.transfer(write)
+        except OSError as error:
+            raise storage_error(error, size_bytes) from error
+
+
+def _read(snapshot: ChainSnapshot, part: bytes, waiting: Mapping[bytes, Statement]) -> AttachingBatch | None:
+    return AttachingBatch.read(snapshot.chain, parts_of(snapshot.chain, snapshot.catalogue, part), waiting)
+
+
+def _why_gone(state: FileState, kind: AttachmentKind) -> str:
+    if kind is not AttachmentKind.LABELS:
+        return f"the batch's file list and attachments were {state}, so nodes no longer hand them out"
+    if state is FileState.ERASED:
+        return "an image of the batch was erased, so nodes keep none of its labels"
+    return "the batch or its clustering stage was withdrawn, so nodes no longer hand out its labels"

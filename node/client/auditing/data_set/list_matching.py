@@ -1,0 +1,242 @@
+"""Matches the files of a folder with the file list that its author signed.
+
+Every file must have its listed path and bytes. An image must also have its registered pixels. An attachment is only
+hashed: whatever its name, it is never read as a card, a table, an archive or an image.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from .....media.dataset.attachments import RecordedFile, pieces_of, recorded_list
+from .....media.dataset.file_kinds import FileKind, kind_of
+from .....media.dataset.file_list import LIST_BYTES_MAX, FileList
+from .....media.dataset.reader import Entry
+from .....media.errors import FileRejected
+from .....media.files.file_names import is_system_file
+from .....media.files.file_sources import HEAD_BYTES
+from .....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
+from .....media.files.unreadable_forms import POINTER, why_unreadable
+from .....media.verdict.record_match import is_file_of
+from ...base.asyncio_bridge import in_thread
+from ...base.attachment_download import download_list
+from ...base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from ..image.bulk_audit import ImageProblem
+from .claimed_batch import is_misnamed
+from .file_matching import Match, Stray
+from .image_stream import decode_entries
+
+if TYPE_CHECKING:
+    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from .....media.dataset.reader import Contents
+    from ...base.low_level_client import NodeApi
+    from .results import BatchAudit
+
+NOT_EXACT: Final = "it has its author's own paths and files"
+
+_CHANGED: Final = "this file is not the one that the author listed"
+_ADDED: Final = "this file is not on the author's list"
+_MISSING: Final = "this attachment is missing from the folder"
+_OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
+_HIDDEN_IMAGE: Final = "it is a hidden image that is not on the author's list, and some loaders read it"
+
+
+async def open_list_matcher(
+    contents: Contents, batch: RegisteredBatch, client: NodeApi | None, *, subset: bool
+) -> ListMatcher:
+    """Check a folder's file list against the batch. A folder that lacks it is compared with the node's.
+
+    Raises:
+        CheckFailedError: the list is missing, changed or invalid.
+    """
+    name, data = contents.subject_prefix + OWN_LIST, None
+    if (recorded := recorded_list(batch.provenance)) is None:
+        raise CheckFailedError(f"{contents.path} claims to have a file list, but its batch has none")
+    try:
+        if OWN_LIST in contents.names:
+            data = await in_thread(lambda: recorded.original(contents.read(OWN_LIST, LIST_BYTES_MAX)))
+        elif client is not None:
+            with suppress(NotFoundError, RefusedError):
+                data = await download_list(client, batch.parts[0].id, recorded)
+        if data is not None:
+            return await in_thread(partial(ListMatcher, contents, batch, FileList.of(data), subset=subset))
+    except FileRejected as error:
+        raise CheckFailedError(
+            f"{name} cannot be used: {error.message}", advice=error.hint or None
+        ) from error
+    if _is_pointer(contents, OWN_LIST):
+        raise UsageError(f"{name}: {POINTER}")
+    fault = "is not the file list that the author signed" if OWN_LIST in contents.names else "is missing"
+    raise CheckFailedError(f"{name} {fault}", advice="fetch the batch into that folder again")
+
+
+class ListMatcher:
+    """Does for a folder with a file list what `BatchMatcher` does for other batch folders."""
+
+    def __init__(self, contents: Contents, batch: RegisteredBatch, files: FileList, *, subset: bool) -> None:
+        """With `subset`, files may be missing, moved and copied."""
+        self.contents, self._batch, self._files, self._subset = contents, batch, files, subset
+        paths = files.paths_in(batch)
+        self.members = {member.stem: member for member in batch.images()}
+        self._paths = dict(zip(self.members, paths, strict=True))
+        self.places = {stem: path for stem, path in self._paths.items() if path in contents.names}
+        self.found: set[str] = set()
+        """The images that need not be reported as missing."""
+        self.strays: list[Stray] = []
+        self._causes: dict[str, str] = {}
+        self._attachments = 0
+        contents.images = list(self.places.values())
+
+    def path_of(self, member: BatchMember) -> str:
+        return self._paths[member.stem]
+
+    def matches(self) -> Iterator[Match]:
+        """Yield a match for each image that is anywhere in the folder, and compare all other files. Each step blocks."""
+        yield from self._match_images(self.places)
+        unlisted = set(self.contents.names).difference(OWN_FILES, self.places.values())
+        absent = self._match_attachments(unlisted)
+        yield from self._match_images(self._match_unlisted(unlisted, absent))
+        if absent and not self._subset:
+            gone = {
+                item.record.file_hash for item in self.members.values() if item.is_withdrawn or item.is_erased
+            }
+            for path in (path for digest, paths in absent.items() if digest not in gone for path in paths):
+                self._note(path, ImageProblem.MISSING, _MISSING)
+        if OWN_CHECKSUMS in self.contents.names and not self._are_checksums_listed():
+            self._note(
+                OWN_CHECKSUMS, ImageProblem.CHANGED, "its lines are not those of the file list; fetch again"
+            )
+
+    def _match_images(self, names: dict[str, str]) -> Iterator[Match]:
+        entries = (Entry(name=name, read=partial(self.contents.read, name)) for name in names.values())
+        for stem, item in zip(names, decode_entries(entries, self.contents.subject_prefix), strict=True):
+            member, name, image = self.members[stem], item.entry.name, item.image
+            self.found.add(stem)
+            digest = self._hash(name) if image is None else image.file_hash
+            if digest != member.record.file_hash:
+                self._note(name, ImageProblem.CHANGED, _CHANGED)
+            elif image is None:
+                self._note(name, ImageProblem.UNREADABLE, str(item.error))
+                self._causes[name] = self.contents.cause_of(name, item.error)
+            elif not is_file_of(image, member.record):
+                self._note(name, ImageProblem.FOREIGN, _OTHER_PIXELS)
+                self._causes[name] = _OTHER_PIXELS
+            else:
+                is_in_place = name == self._paths[stem]
+                yield Match(
+                    member=member,
+                    name=name,
+                    image=image.without_pixels(),
+                    is_in_place=is_in_place,
+                    changed="",
+                    read=item.entry.read,
+                )
+
+    def _match_attachments(self, unlisted: set[str]) -> dict[bytes, list[str]]:
+        """Compare the attachments that are in their places, and return the paths of the others by their hashes."""
+        absent: dict[bytes, list[str]] = {}
+        for file in self._files.attachments():
+            if file.path not in unlisted:
+                absent.setdefault(file.digest, []).append(file.path)
+            elif self._hash(file.path) == file.digest:
+                self._attachments += 1
+            else:
+                self._note(file.path, ImageProblem.CHANGED, _CHANGED)
+            unlisted.discard(file.path)
+        return absent
+
+    def _match_unlisted(self, names: set[str], attachments: dict[bytes, list[str]]) -> dict[str, str]:
+        """Tell moved files from added ones. Return the moved images, and take moved `attachments` off that mapping."""
+        digests = {
+            name: self._hash(name)
+            for name in sorted(names)
+            if not is_system_file(name) or self._is_image(name)
+        }
+        if not digests:
+            return {}
+        listed = set(digests.values()).intersection(file.digest for file in self._files)
+        images, moved = dict[bytes, list[str]](), dict[str, str]()
+        for stem, member in self.members.items():
+            if stem not in self.places and member.record.file_hash in listed:
+                images.setdefault(member.record.file_hash, []).append(stem)
+        for name, digest in digests.items():
+            if is_system_file(name):
+                if digest not in listed:
+                    self.contents.not_checked[name] = self._causes[name] = _HIDDEN_IMAGE
+            elif images.get(digest):
+                moved[stem := images[digest].pop()] = name
+                self._note_moved(name, self._paths[stem], is_image=True)
+            elif attachments.get(digest):
+                self._attachments += 1
+                self._note_moved(name, attachments[digest].pop(), is_image=False)
+            elif not (self._subset and digest in listed):
+                self._note(name, ImageProblem.ADDED, _ADDED)
+        return moved
+
+    def _note_moved(self, name: str, listed: str, *, is_image: bool) -> None:
+        if not self._subset:
+            self._causes[name] = f"it was moved from {listed}"
+            if not is_image:
+                self._note(name, ImageProblem.MISPLACED, self._causes[name])
+
+    def _note(self, name: str, problem: ImageProblem, text: str) -> None:
+        error = NotFoundError(text) if problem is ImageProblem.MISSING else None
+        self.strays.append(Stray(name=name, problem=problem, text=text, error=error))
+        if _is_pointer(self.contents, name):
+            self._causes[name] = POINTER
+
+    def _hash(self, name: str) -> bytes:
+        try:
+            with self.contents.open(name) as file:
+                return RecordedFile.of_pieces(pieces_of(file)).digest
+        except FileRejected as error:
+            self._causes[name] = self.contents.cause_of(name, error)
+            return b""
+
+    def _is_image(self, name: str) -> bool:
+        with suppress(FileRejected), self.contents.open(name) as file:
+            return kind_of(name, file) in {FileKind.IMAGE, FileKind.OTHER_IMAGE}
+        return False
+
+    def _are_checksums_listed(self) -> bool:
+        """Return whether the lines for `sha256sum` are the list's, in order. Only those of absent files may lack."""
+        gone = {
+            item.record.file_hash for item in self.members.values() if item.is_withdrawn or item.is_erased
+        }
+        with suppress(FileRejected), self.contents.open(OWN_CHECKSUMS) as stream:
+            lines = (
+                line.replace(b"\r\n", b"\n")
+                for line in iter(partial(stream.readline, 2 * PATH_BYTES_MAX), b"")
+            )
+            line = next(lines, None)
+            for file in self._files:
+                if line == file.checksum_line():
+                    line = next(lines, None)
+                elif file.path in self.contents.names and file.digest not in gone:
+                    return False
+            return line is None
+        return False
+
+    def added_to(self, found: BatchAudit) -> BatchAudit:
+        """Return the result for the images, with what was found about the folder."""
+        return replace(
+            found,
+            folder=self.contents.path,
+            attachments=self._attachments,
+            hidden=self.contents.hidden,
+            not_checked=tuple(self.contents.not_checked),
+            causes=self._causes,
+            is_misnamed=is_misnamed(self.contents, self._batch),
+            why_not_exact=NOT_EXACT,
+        )
+
+
+def _is_pointer(contents: Contents, name: str) -> bool:
+    if name in contents.names:
+        with suppress(FileRejected), contents.open(name) as file:
+            return why_unreadable(file.read(HEAD_BYTES)) == POINTER
+    return False

@@ -1,0 +1,37 @@
+"""Downloads a batch's attached files in pieces."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
+
+from ....media.dataset.attachments import PIECE_BYTES, RecordedFile
+from ....media.dataset.file_list import LIST_BYTES_MAX
+from .errors import CheckFailedError
+
+if TYPE_CHECKING:
+    from .low_level_client import NodeApi
+
+
+async def download_pieces(
+    client: NodeApi, batch: bytes, file: RecordedFile, offset: int = 0
+) -> AsyncIterator[bytes]:
+    """Yield a file from `offset` on, unverified and never beyond its size, with the errors of `attachment_piece`."""
+    for position in range(offset, file.size_bytes, PIECE_BYTES):
+        piece = await client.attachment_piece(batch, file.digest, position)
+        yield piece[: min(file.size_bytes - position, PIECE_BYTES)]
+
+
+async def download_list(client: NodeApi, batch: bytes, recorded: RecordedFile) -> bytes:
+    """Return a batch's file list. Raise CheckFailedError if it is too large, or if the node sends another file."""
+    if recorded.size_bytes > LIST_BYTES_MAX:
+        raise CheckFailedError(f"the batch's file list has more than the limit of {LIST_BYTES_MAX:,} bytes")
+    received = io.BytesIO()
+    async for piece in download_pieces(client, batch, recorded):
+        received.write(piece)
+    if RecordedFile.of(data := received.getvalue()) != recorded:
+        raise CheckFailedError(
+            "the node sent another file list than the registered one", advice="ask another node"
+        )
+    return data

@@ -1,0 +1,41 @@
+"""Records the terms of use that the user gives with `--terms`, in the stage of the batch's model."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.model_terms import TERMS, joined_terms
+from ....consensus.enums_and_permissions import StageType
+from ....consensus.payloads import MAX_VALUE_BYTES
+from ..base.errors import UsageError
+from .batch_rejection import BatchRejected
+from .provenance_stages import mark_terms
+
+if TYPE_CHECKING:
+    from .batch_reader import BatchFolder
+
+
+def with_terms(folder: BatchFolder, terms: str | None) -> BatchFolder:
+    """Return the batch with these terms, after any that its model has. With None, return it unchanged.
+
+    Raises:
+        UsageError: the terms are empty, too long or not one line.
+        BatchRejected: the batch was produced, and so has its terms in its card too.
+    """
+    if terms is None:
+        return folder
+    if any(stage.stage_type is StageType.CLUSTERING for stage in folder.stages):
+        raise BatchRejected(
+            f"{folder.path} is a produced batch, whose terms are fixed",
+            advice="give --terms to `facechain produce`",
+        )
+    stages, model = folder.stages, folder.model
+    for label in dict.fromkeys((folder.model, *(label for _, label in folder.models))):
+        own = next((dict(stage.details).get(TERMS) for stage in stages if stage.label == label), None)
+        text = joined_terms(own, terms.strip()) or ""
+        if not (terms.strip() and terms.isprintable() and len(text.encode()) <= MAX_VALUE_BYTES):
+            raise UsageError(f"the terms must be one line of text with at most {MAX_VALUE_BYTES} bytes")
+        stages, marked = mark_terms(stages, label, text)
+        model = model or marked
+    return replace(folder, stages=stages, model=model)

@@ -1,0 +1,234 @@
+"""Fetches a batch that has a file list as its author's own tree, or adopts a folder that already has those files.
+
+Only the files `facechain.*` are added, at the top. Without the list, the images get the usual layout instead.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ....media.dataset.attachments import RecordedFile, recorded_list
+from ....media.dataset.fetched_texts import listed_registration
+from ....media.dataset.file_list import LIST_BYTES_MAX, FileList
+from ....media.dataset.layout import IMAGES, REGISTRATION_FILE
+from ....media.dataset.registration_file import read_registration, write_registration
+from ....media.errors import FileRejected
+from ....media.files.atomic_write import staged, write_file
+from ....media.files.bounded_read import read_file
+from ....media.files.file_names import is_litter
+from ....media.files.file_sources import FolderSource
+from ....media.files.image_finder import join_names
+from ....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, OWN_REGISTRATION
+from ....media.files.temporary import is_temporary
+from ..base.asyncio_bridge import in_thread
+from ..base.attachment_download import download_list
+from ..base.errors import CheckFailedError, NotFoundError, RefusedError
+from ..base.node_requests import NodeRefused
+from .data_set_files import create_folder
+from .listed_files import AttachmentFiles, ListedImageFiles
+from .tree_writer import TreeWriter
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from ..base.low_level_client import NodeApi
+    from ..submitting.delivery import Progress
+    from .results import FetchedBatch
+
+_NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoList:
+    """Why a batch is fetched in the usual layout. The fields are empty if it has no file list."""
+
+    warning: str | None = None
+    is_missing: bool = False
+    """Whether the list should be available."""
+
+    def added_to(self, found: FetchedBatch) -> FetchedBatch:
+        warnings = found.warnings if self.warning is None else (*found.warnings, self.warning)
+        return replace(found, warnings=warnings, missing_attachments=(OWN_LIST,) if self.is_missing else ())
+
+
+async def find_authors_folder(
+    client: NodeApi, batch: RegisteredBatch, folder: Path
+) -> AuthorsFolder | NoList:
+    """Get and check a batch's file list: from the folder of an earlier run, or else from the node.
+
+    Raises:
+        CheckFailedError: the list is not the registered one, is unsafe, or does not have the batch's images.
+    """
+    if (recorded := recorded_list(batch.provenance)) is None:
+        return NoList()
+    if len(batch.parts) != batch.provenance.header.part_count:
+        return NoList(warning=f"this is only a part of a published folder, {_NUMBERED}")
+    try:
+        data = await in_thread(_earlier_list, folder / OWN_LIST, recorded)
+        data = data or await download_list(client, batch.parts[0].id, recorded)
+    except (NotFoundError, RefusedError) as error:
+        if await in_thread(_has_other_files, folder, batch):
+            raise
+        if isinstance(error, NodeRefused) and error.code in {"erased", "withdrawn"}:
+            return NoList(warning=f"the batch's file list was {error.code}, {_NUMBERED}")
+        advice = "For those, fetch from the author's node into a new folder"
+        return NoList(
+            warning=f"this node lacks the batch's file list, {_NUMBERED}. {advice}", is_missing=True
+        )
+    if await in_thread(_names_batch, folder, batch, REGISTRATION_FILE):
+        advice = "For those, fetch into a new folder"
+        return NoList(warning=f"{folder} was first fetched without the file list, {_NUMBERED}. {advice}")
+    try:
+        return await in_thread(AuthorsFolder, folder, batch, data)
+    except FileRejected as error:
+        raise CheckFailedError(
+            f"nothing is fetched, because {error.message}", advice=error.hint or None
+        ) from error
+
+
+def holds_tree(folder: Path, batch: RegisteredBatch) -> bool:
+    """Return whether a folder was fetched or adopted as this batch's tree."""
+    return _names_batch(folder, batch, OWN_REGISTRATION)
+
+
+def _names_batch(folder: Path, batch: RegisteredBatch, name: str) -> bool:
+    with suppress(FileRejected, OSError):
+        named = read_registration(folder, name)
+        return named is not None and named.parts == tuple(part.id for part in batch.parts)
+    return False
+
+
+def _is_empty(folder: Path) -> bool:
+    return not folder.is_dir() or all(
+        is_temporary(path.name) or is_litter(path.name) for path in folder.iterdir()
+    )
+
+
+def _has_other_files(folder: Path, batch: RegisteredBatch) -> bool:
+    return not (_is_empty(folder) or _names_batch(folder, batch, REGISTRATION_FILE))
+
+
+def _earlier_list(path: Path, recorded: RecordedFile) -> bytes | None:
+    with suppress(OSError):
+        return recorded.original(read_file(str(path), LIST_BYTES_MAX)) if path.is_file() else None
+    return None
+
+
+class AuthorsFolder:
+    """One fetch of a batch with a valid file list. Call `claim`, `image_files` and `finish`, in this order."""
+
+    def __init__(self, folder: Path, batch: RegisteredBatch, data: bytes) -> None:
+        """Check the list, which blocks. Raises FileRejected."""
+        self._folder, self._batch, self._data = folder, batch, data
+        self._files = FileList.of(data)
+        self._paths = self._files.paths_in(batch)
+        self._tree = TreeWriter(folder, batch.provenance.block_time_ms)
+        self._warnings: list[str] = []
+
+    def claim(self, link: str | None, on_progress: Progress) -> None:
+        """Prepare a new or empty folder, that of an earlier run, or one that matches the list. Refuse any other."""
+        folder, registration = self._folder, listed_registration(self._batch, link)
+        create_folder(folder, registration, OWN_REGISTRATION)
+        if not (holds_tree(folder, self._batch) or _is_empty(folder)):
+            self._check_adoption(on_progress)
+        write_registration(folder, registration, OWN_REGISTRATION)
+        write_file(folder / OWN_LIST, self._data)
+
+    def _check_adoption(self, on_progress: Progress) -> None:
+        """A folder may lack listed files or have others, but not both: it could then be an unrelated project."""
+        others = set(FolderSource(self._folder).names).difference(OWN_FILES)
+        total, changed, lacking = len(others), self._users_files_with_own_names(), 0
+        for file in self._files:
+            if not self._tree.exists(file.path):
+                lacking += 1
+            elif not self._tree.has(file.path, file.digest):
+                changed.append(file.path)
+            others.discard(file.path)
+            on_progress("compare", total - len(others), total)
+        unlisted = f"it has files that are not on the batch's list: {join_names(sorted(others))}"
+        if changed:
+            raise self._refusal(f"these files differ from the batch's: {join_names(changed)}")
+        if others and lacking:
+            raise self._refusal(f"it lacks {lacking:,} of the batch's files, and {unlisted}")
+        if not total:
+            raise self._refusal("it is not empty, and has no file of the batch")
+        if others:
+            self._warnings.append(f"{self._folder} will not verify while {unlisted}")
+
+    def _users_files_with_own_names(self) -> list[str]:
+        """The registration is written first, so without one, `fetch` has written none of its files."""
+        if read_registration(self._folder, OWN_REGISTRATION) is not None:
+            return []
+        found = [name for name in OWN_FILES if os.path.lexists(self._folder / name)]
+        return [name for name in found if self._tree.read(name, len(self._data)) != self._data]
+
+    def _refusal(self, reason: str) -> RefusedError:
+        return RefusedError(
+            f"{self._folder} is left as it is, because {reason}", advice="choose another folder"
+        )
+
+    def image_files(
+        self, images: Sequence[BatchMember], on_progress: Progress, total: int
+    ) -> ListedImageFiles:
+        """Look which of the batch's `images` are there."""
+        paths = {image.stem: path for image, path in zip(images, self._paths, strict=True)}
+        return ListedImageFiles(
+            self._folder, lambda done: on_progress("fetch", done, total), self._tree, paths
+        )
+
+    async def finish(
+        self,
+        client: NodeApi,
+        images: ListedImageFiles,
+        *,
+        gone: Collection[BatchMember],
+        unwanted: Iterable[BatchMember],
+        on_progress: Progress,
+    ) -> AttachmentFiles:
+        """Get the attachments, sync the tree, and write the checksums of all files that should be there."""
+        total = (await in_thread(self._files.summary)).attachment_bytes
+        attachments = AttachmentFiles(
+            client,
+            self._batch.parts[0].id,
+            self._tree,
+            lambda done: on_progress("attached bytes", done, total),
+        )
+        await attachments.gather(self._files.attachments(), {image.record.file_hash for image in gone})
+        deleted = set(images.deleted)
+        proven = {image.record.file_hash for image in gone if images.name_of(image.stem) in deleted}
+        for file in attachments.gone:
+            if file.digest in proven and self._tree.exists(file.path):
+                await in_thread(images.remove_path, file.path, file.digest)
+            elif self._tree.exists(file.path):
+                images.not_written.append(file.path)
+        await in_thread(images.sync)
+        absent = {images.name_of(image.stem) for image in (*gone, *unwanted)}
+        await in_thread(self._write_checksums, absent.union(file.path for file in attachments.gone))
+        if images.not_written:
+            self._warnings.append(
+                "these images were withdrawn or erased. Their files are yours and were not deleted, so delete them "
+                f"before you pass the folder on: {join_names(sorted(images.not_written))}"
+            )
+        if gone:
+            self._warnings.append(
+                "the file list and the attachments may still mention withdrawn or erased images"
+            )
+        return attachments
+
+    def _write_checksums(self, absent: Collection[str]) -> None:
+        with staged(self._folder / OWN_CHECKSUMS) as path, path.open("wb") as stream:
+            stream.writelines(file.checksum_line() for file in self._files if file.path not in absent)
+
+    def added_to(self, found: FetchedBatch, attachments: AttachmentFiles) -> FetchedBatch:
+        """Return the result for the images, with that for the other files."""
+        return replace(
+            found,
+            attachments=attachments.present,
+            missing_attachments=tuple(attachments.missing),
+            failed={**found.failed, **attachments.failed},
+            warnings=(*found.warnings, *self._warnings),
+        )

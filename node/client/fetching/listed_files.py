@@ -1,0 +1,157 @@
+"""Gets the images and the attachments of a file list to their paths, and lets in only files with the listed hashes."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import IO, TYPE_CHECKING
+
+from ....consensus.base.hashing import sha256
+from ....media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from ....media.files.synced import sync_tree
+from ....media.formats.identification import MAX_FILE_BYTES
+from ..base.asyncio_bridge import in_thread
+from ..base.attachment_download import download_pieces
+from ..base.errors import NotFoundError, RefusedError
+from .image_files import ImageFiles, Match, Origin
+from .results import WRONG_FILE
+from .tree_writer import IN_THE_WAY, TreeWriter
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember
+    from ....media.dataset.file_list import ListedFile
+    from ..base.low_level_client import NodeApi
+
+
+class ListedImageFiles(ImageFiles):
+    """The images of a batch under their author's paths. Only the registered bytes count, and not the same pixels."""
+
+    def __init__(
+        self, folder: Path, on_count: Callable[[int], object], tree: TreeWriter, paths: Mapping[str, str]
+    ) -> None:
+        """`paths` has each image's path, by its name without suffix."""
+        self._tree, self._paths = tree, paths
+        self.not_written: list[str] = []
+        """The files in the places of withdrawn or erased images that are the user's."""
+        super().__init__(folder, on_count)
+
+    def _find_earlier(self) -> dict[str, list[str]]:
+        return {stem: [path] for stem, path in self._paths.items() if self._tree.exists(path)}
+
+    def name_of(self, stem: str) -> str:
+        return self._paths[stem]
+
+    def keep(self, images: Sequence[BatchMember]) -> None:
+        """Accept the files that are there already, and note those that differ and are the user's."""
+        for image in images:
+            path = self._paths[image.stem]
+            data = self._tree.read(path, MAX_FILE_BYTES)
+            if sha256(data) == image.record.file_hash:
+                self._add_genuine([(image, data)], Origin.KEPT)
+            elif not self._tree.is_own(path):
+                self.failed[image.stem] = IN_THE_WAY
+
+    def remove(self, image: BatchMember) -> None:
+        """Delete the image's file if `fetch` wrote it."""
+        self.remove_path(self._paths[image.stem], image.record.file_hash)
+
+    def remove_path(self, path: str, digest: bytes) -> None:
+        (self.deleted if self._tree.remove(path, digest) else self.not_written).append(path)
+
+    def sync(self) -> None:
+        """Sync the whole tree, with its attachments and its new folders."""
+        sync_tree(self._folder)
+
+    def _save(self, image: BatchMember, data: bytes, origin: Origin, match: Match) -> None:
+        path = self._paths[image.stem]
+        if match is Match.PIXELS:
+            return
+        if origin is Origin.KEPT or self._tree.write(path, data):
+            self._count(image, path, origin, match)
+        else:
+            self.failed[image.stem] = IN_THE_WAY
+
+
+class AttachmentFiles:
+    """Downloads the attachments that a folder lacks, and notes what became of each."""
+
+    def __init__(
+        self, client: NodeApi, batch: bytes, tree: TreeWriter, on_bytes: Callable[[int], object]
+    ) -> None:
+        """`batch` is the id of the first part. `on_bytes` is called with the size of what is finished."""
+        self._client, self._batch, self._tree, self._on_bytes = client, batch, tree, on_bytes
+        self._done_bytes = 0
+        self.present = 0
+        self.missing: list[str] = []
+        self.failed: dict[str, str] = {}
+        self.gone: list[ListedFile] = []
+        """The attachments that are copies of the batch's withdrawn or erased images."""
+
+    async def gather(self, files: Iterable[ListedFile], gone: Collection[bytes]) -> None:
+        """Get all `files`, except those whose hashes are `gone`."""
+        for step in in_requests(files, lambda file: file.size_bytes):
+            self.gone += (file for file in step if file.digest in gone)
+            lacking = await in_thread(list, self._lacking(file for file in step if file.digest not in gone))
+            try:
+                if lacking and lacking[0].size_bytes > PIECE_BYTES:
+                    await self._get_large(lacking[0])
+                elif lacking:
+                    sent = await self._client.attachments(self._batch, [file.digest for file in lacking])
+                    await in_thread(self._save_all, lacking, sent)
+            except (NotFoundError, RefusedError):
+                self.missing += (file.path for file in lacking)
+            self._done_bytes += sum(file.size_bytes for file in step)
+            self._on_bytes(self._done_bytes)
+
+    def _lacking(self, files: Iterable[ListedFile]) -> Iterator[ListedFile]:
+        for file in files:
+            if self._tree.has(file.path, file.digest):
+                self._tree.drop_partial(file.digest)
+                self.present += 1
+            elif self._tree.exists(file.path) and not self._tree.is_own(file.path):
+                self.failed[file.path] = IN_THE_WAY
+            elif file.size_bytes:
+                yield file
+            else:
+                self._save_all([file], [b""])
+
+    def _save_all(self, files: Sequence[ListedFile], contents: Sequence[bytes]) -> None:
+        for file, data in zip(files, contents, strict=True):
+            if RecordedFile.of(data) == file.content:
+                self._note(file, is_written=self._tree.write(file.path, data))
+            elif data:
+                self.failed[file.path] = WRONG_FILE
+            else:
+                self.missing.append(file.path)
+
+    def _note(self, file: ListedFile, *, is_written: bool) -> None:
+        if is_written:
+            self.present += 1
+        else:
+            self.failed[file.path] = IN_THE_WAY
+
+    async def _get_large(self, file: ListedFile) -> None:
+        try:
+            with await in_thread(self._tree.open_partial, file.digest) as stream:
+                start = min(stream.seek(0, os.SEEK_END), file.size_bytes)
+                is_whole = await self._complete(file, stream, start)
+                if start and not is_whole:  # a power cut may have damaged the earlier pieces
+                    is_whole = await self._complete(file, stream, 0)
+        except (NotFoundError, RefusedError):
+            await in_thread(self._tree.drop_partial, file.digest)
+            raise
+        if is_whole:
+            self._note(file, is_written=await in_thread(self._tree.finish_partial, file.digest, file.path))
+        else:
+            self.failed[file.path] = WRONG_FILE
+        await in_thread(self._tree.drop_partial, file.digest)
+
+    async def _complete(self, file: ListedFile, stream: IO[bytes], start: int) -> bool:
+        stream.truncate(stream.seek(start))
+        async for piece in download_pieces(self._client, self._batch, file.content, start):
+            await in_thread(partial(stream.write, piece))
+            self._on_bytes(self._done_bytes + stream.tell())
+        stream.seek(0)
+        return await in_thread(RecordedFile.of_pieces, pieces_of(stream)) == file.content

@@ -1,0 +1,86 @@
+"""Erases a batch's attachments by themselves, and says what erasing or withdrawing images does to them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.enums_and_permissions import Kind
+from ....consensus.withhold_or_erase_requests import Erasure
+from ....media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
+from ..base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from .batch_parts import all_parts
+from .withdrawal_targets import claims_of, is_administrator
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from ..base.responses import StatementStatus
+    from .statement_signing import Author
+    from .withdrawal_targets import WithdrawalTarget
+
+_STILL_LISTED: Final = (
+    "the file list and the attachments of batch {batch} may still mention what is {done}. "
+    "To delete them from the node, run `facechain erase {batch} --attachments`"
+)
+_LABELS_GO: Final = (
+    "nodes also delete the published labels of batch {batch}, for all its images. "
+    "To publish those of the other images again, produce a new batch from them with --publish-labels"
+)
+
+
+async def erase_attachments(
+    client: NodeApi, author: Author, target: WithdrawalTarget, *, wait: int, timeout_seconds: float
+) -> StatementStatus:
+    """Ask nodes to delete a batch's file list, attachments and published labels, and no image."""
+    request = await _plan(client, target, author.key.public)
+    return await author.say(client, Kind.CANCEL, request.payload(), wait=wait, timeout=timeout_seconds)
+
+
+async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasure:
+    parts = () if target.is_file else await all_parts(client, target.digest)
+    if not parts:
+        raise UsageError("--attachments needs the link or the id of a batch that is in a block")
+    content = (await client.statement(parts[0])).content
+    if (header := content.get("batch")) and not header.get("clustering"):
+        raise RefusedError(f"nothing was erased: batch {parts[0].hex()} has no attachments")
+    if content.get("author") != key.hex() and not await is_administrator(client, key):
+        raise RefusedError(
+            f"nothing was erased: batch {parts[0].hex()} belongs to another key",
+            advice="sign with the key that registered it, or with an administrator's",
+        )
+    return Erasure(batch=parts[0], record=ATTACHMENTS_RECORD)
+
+
+async def attachment_warnings(
+    client: NodeApi, target: WithdrawalTarget, named: Iterable[tuple[bytes, int | None]], *, is_erasure: bool
+) -> list[str]:
+    """Say which lists stay and which labels go. `named` has the parts and positions that the requests name."""
+    requests, warnings, seen = list(named), list[str](), set[bytes]()
+    whole = {part for part, record in requests if record is None}
+    affected = [part for part, _ in requests]
+    with suppress(ClientError):
+        affected += [claim.batch for claim in await claims_of(client, target)]
+    with suppress(ClientError):  # the requests do not depend on these remarks
+        for part in affected:
+            parts: Sequence[bytes] = () if part in seen else await all_parts(client, part)
+            seen.update(parts)
+            if not parts or whole.issuperset(parts):
+                continue
+            kinds, batch = await _recorded(client, parts[0]), parts[0].hex()
+            if AttachmentKind.FILE_LIST in kinds:
+                warnings.append(
+                    _STILL_LISTED.format(batch=batch, done="erased" if is_erasure else "withdrawn")
+                )
+            if AttachmentKind.LABELS in kinds and is_erasure:
+                warnings.append(_LABELS_GO.format(batch=batch))
+    return warnings
+
+
+async def _recorded(client: NodeApi, part: bytes) -> Mapping[AttachmentKind, RecordedFile]:
+    clustering = ((await client.statement(part)).content.get("batch") or {}).get("clustering")
+    with suppress(NotFoundError):
+        if isinstance(clustering, str):
+            stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
+            return recorded_files(stage.get("details", {}).items())
+    return {}

@@ -1,0 +1,223 @@
+"""Uploads a batch's file list and attachments. A failure is reported in the receipt, and not raised.
+
+The node says which files it lacks, and how much of each it has. A repeated upload and a second version therefore send
+only the rest.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Final, TypeAlias
+
+from ....media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from ....media.dataset.file_list import FileList, FolderSummary, ListedFile
+from ....media.files.image_finder import join_names
+from ....media.files.listed_paths import OWN_LIST
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError
+from ..base.node_requests import NodeRefused
+from .label_upload import state_of
+from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, UploadResult, UploadState
+
+if TYPE_CHECKING:
+    from ....media.files.file_sources import StreamSource
+    from ..base.low_level_client import NodeApi
+
+CHECKED_BYTES: Final = 2**28
+"""The node hashes the files that it is asked about, so one question covers at most this much, or one file."""
+
+Opener: TypeAlias = Callable[[str], AbstractContextManager[IO[bytes]]]
+
+
+class PublishedFiles:
+    """A file list, and the author's folder or archive. That is opened only if a file is needed; `close` it then."""
+
+    def __init__(self, data: bytes, path: Path) -> None:
+        self.data, self.files, self._path = data, FileList.of(data), path
+        self._stack = ExitStack()
+
+    @cached_property
+    def summary(self) -> FolderSummary:
+        return self.files.summary()
+
+    @cached_property
+    def entry(self) -> ListedFile:
+        """The list itself, as a file to upload."""
+        return ListedFile(OWN_LIST, RecordedFile.of(self.data).digest, len(self.data), is_image=False)
+
+    @cached_property
+    def _source(self) -> StreamSource:
+        from ..batch.published_folder import open_tree
+
+        return self._stack.enter_context(open_tree(self._path))
+
+    def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        return io.BytesIO(self.data) if name == OWN_LIST else self._source.open(name)
+
+    def close(self) -> None:
+        self._stack.close()
+
+    def images(self, wanted: Collection[bytes], names: dict[bytes, str]) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the hash and bytes of each wanted image once, and note its path in `names`. Each step blocks."""
+        for file in self.files:
+            if file.is_image and file.digest in wanted and file.digest not in names:
+                names[file.digest] = file.path
+                yield file.digest, _read(file, self.open)
+
+
+async def send_list(client: NodeApi, batch: bytes, folder: PublishedFiles) -> None:
+    """Upload the file list for a batch's first part. Raises ClientError."""
+    await send_attachments(client, batch, [folder.entry], folder.open)
+
+
+async def send_folder(
+    client: NodeApi,
+    batch: bytes,
+    folder: PublishedFiles,
+    images: UploadResult,
+    on_progress: Callable[[str, int, int], None],
+) -> tuple[UploadResult, str | None]:
+    """Upload the list and, unless the `images` were kept back, the attachments. Return the result and any warning."""
+    total = folder.summary.attachment_bytes
+    try:
+        await send_list(client, batch, folder)
+        if images.files_state is UploadState.KEPT_BACK:
+            return replace(images, attachments=ONLY_LIST_HELD, attachments_failed=False), None
+        refused = await send_attachments(
+            client,
+            batch,
+            folder.files.attachments(),
+            folder.open,
+            lambda done: on_progress("attached bytes", done, total),
+        )
+    except ClientError as error:
+        state, reason = state_of(error), error.diagnostics()
+        may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
+        if state is UploadState.NOT_TAKEN:
+            reason = "this node takes none; it must store images, and be newer than release 0.8.0"
+        retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
+        result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
+        return result, f"the file list or attachments were {result.attachments}{retry}"
+    warning = f"the node takes no erased, withdrawn, hidden or unpublished image as an attachment: {join_names(refused)}"
+    return replace(
+        images, attachments=ATTACHMENTS_HELD, attachments_failed=False
+    ), warning if refused else None
+
+
+async def lacks_attachments(
+    client: NodeApi, batch: bytes, folder: PublishedFiles, upload: UploadResult
+) -> bool:
+    """Ask a node whether it has lost files that `upload` delivered, and would take them again."""
+    try:
+        if await client.missing_attachments(batch, [folder.entry.content]):
+            return True
+        sent = folder.files.attachments() if upload.attachments == ATTACHMENTS_HELD else ()
+        for group in in_requests(sent, _size_of, CHECKED_BYTES):
+            if await client.missing_attachments(batch, [file.content for file in group]):
+                return True
+    except ClientError as error:
+        if state_of(error) is UploadState.UNKNOWN:
+            raise
+    return False
+
+
+async def send_attachments(
+    client: NodeApi,
+    batch: bytes,
+    files: Iterable[ListedFile],
+    open_file: Opener,
+    on_bytes: Callable[[int], object] = lambda _done: None,
+) -> list[str]:
+    """Upload those files that the node lacks, and return the paths of the images that it refuses. Raises ClientError."""
+    groups, refused, done = in_requests(files, _size_of, CHECKED_BYTES), list[str](), 0
+
+    def advance(size_bytes: int) -> None:
+        nonlocal done
+        done += size_bytes
+        on_bytes(done)
+
+    while asked := await in_thread(lambda: next(groups, None)):
+        offsets = await client.missing_attachments(batch, [file.content for file in asked])
+        lacking = {file.digest: file for file in asked if file.digest in offsets}.values()
+        advance(sum(map(_size_of, asked)) - sum(map(_size_of, lacking)))
+        for group in in_requests(lacking, _size_of):
+            if (first := group[0]).size_bytes <= PIECE_BYTES:
+                left = await client.put_attachments(batch, await in_thread(_read_all, group, open_file))
+                refused += (file.path for file in group if file.digest in left)
+                advance(sum(map(_size_of, group)))
+                continue
+            with ExitStack() as stack:
+                stream = await in_thread(_open_checked, stack, first, open_file)
+                if not await _send_large(
+                    client, batch, first, stream, offset=offsets[first.digest], advance=advance
+                ):
+                    refused.append(first.path)
+    return refused
+
+
+async def _send_large(
+    client: NodeApi,
+    batch: bytes,
+    file: ListedFile,
+    stream: IO[bytes],
+    *,
+    offset: int,
+    advance: Callable[[int], None],
+) -> bool:
+    """Send a file in pieces, beginning with the one that has `offset`. Return False if the node refuses the image."""
+    start = await in_thread(stream.seek, offset - offset % PIECE_BYTES)
+    advance(start)
+    try:
+        for position in range(start, file.size_bytes, PIECE_BYTES):
+            piece = await in_thread(stream.read, PIECE_BYTES)
+            await client.put_attachment_piece(batch, file.content, position, piece)
+            advance(len(piece))
+    except NodeRefused as error:
+        if error.code == "object-mismatch" and start:  # the earlier pieces were damaged
+            return await _send_large(client, batch, file, stream, offset=0, advance=lambda _: None)
+        if error.code != "image-withheld":
+            raise
+        return False
+    return True
+
+
+def _size_of(file: ListedFile) -> int:
+    return file.size_bytes
+
+
+def _open_checked(stack: ExitStack, file: ListedFile, open_file: Opener) -> IO[bytes]:
+    """Hash a large file before its first piece leaves, since only the listed content was meant to be published."""
+    try:
+        stream = stack.enter_context(open_file(file.path))
+    except KeyError:  # an archive no longer has it
+        raise _changed(file) from None
+    if RecordedFile.of_pieces(pieces_of(stream)) != file.content:
+        raise _changed(file)
+    return stream
+
+
+def _read_all(files: Sequence[ListedFile], open_file: Opener) -> list[bytes]:
+    return [_read(file, open_file) for file in files]
+
+
+def _read(file: ListedFile, open_file: Opener) -> bytes:
+    try:
+        with open_file(file.path) as stream:
+            data = stream.read(file.size_bytes + 1)
+    except KeyError:
+        raise _changed(file) from None
+    if RecordedFile.of(data) != file.content:
+        raise _changed(file)
+    return data
+
+
+def _changed(file: ListedFile) -> ClientError:
+    return ClientError(
+        f"{file.path} has changed since its folder was signed",
+        advice="restore it, or submit the folder again as a new version",
+    )

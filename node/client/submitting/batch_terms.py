@@ -1,0 +1,32 @@
+"""Refuses other terms for images that are registered already, since a registration cannot be changed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.model_terms import TERMS
+from ..base.errors import UsageError
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import Draft
+
+
+def terms_are_fixed(draft: Draft) -> UsageError:
+    """Return the error for a batch whose earlier submission lacks the draft's terms."""
+    return UsageError(
+        f"the images of {draft.source} were already submitted with other terms or with none",
+        advice="leave out --terms to get that receipt, or publish a new version with --replaces",
+    )
+
+
+async def has_other_terms(client: NodeApi, draft: Draft, part: bytes) -> bool:
+    """Return whether the registered part with this id lacks the draft's terms. A pruned part cannot show that."""
+    header = (await client.statement(part)).content.get("batch")
+    if not isinstance(header, dict):
+        return False
+    if not isinstance(model := header.get("model"), str):
+        return True
+    stage = (await client.statement(bytes.fromhex(model))).content.get("payload") or {}
+    stated = (TERMS, stage.get("details", {}).get(TERMS))
+    return not any(stated in own.details for own in draft.stages)

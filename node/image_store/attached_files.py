@@ -1,0 +1,332 @@
+"""Stores the files that authors attach to their batches: published labels, file lists, and the files on those lists.
+
+Each batch has a folder, named by the id of its first part. No route for images and no peer reaches it, and deleting it
+never affects another batch. A file that several batches have is a hard link, so it takes its space once. The files stay
+on the node's disk even if the images are in a bucket.
+
+No peer has a copy, so the list of uploads notes each file, and a missing or damaged one counts as lost until its
+author sends it again. The class is thread-safe. Calls block, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import logging
+import os
+import re
+import threading
+from collections.abc import Collection, Generator, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from ...media.dataset.attachments import PIECE_BYTES, RecordedFile, pieces_of
+from ...media.files.atomic_write import Durability, sync_folder, write_file
+from ...media.files.file_sources import HEAD_BYTES
+from ...media.files.synced import make_folders, sync_files
+from ...media.files.temporary import remove_abandoned
+from ...media.formats.identification import format_of
+from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
+from .upload_list import UploadList
+
+FOLDER: Final = "labels"
+"""Name of the subfolder inside the folder of uploads. Released nodes have their published labels there."""
+PARTIAL_SUFFIX: Final = ".part"
+
+_NAME: Final = re.compile(r"[0-9a-f]{64}")
+
+_log = logging.getLogger(__name__)
+
+
+class WrongContentError(Exception):
+    """The pieces of an upload do not give the recorded file. They have been deleted."""
+
+
+class AttachedFiles:
+    """The files `BATCH/SHA256` in one folder. Run `measure` before reading `size_bytes`."""
+
+    def __init__(self, root: Path, listed: UploadList) -> None:
+        self.root = root
+        self._listed = listed
+        self._lock = threading.Lock()
+        self._assembling = threading.Lock()
+        self._is_measured = False
+        self.size_bytes = 0
+        self.changes = 0
+        """Rises whenever a file is stored, deleted or found to be lost."""
+
+    def path(self, batch: bytes, digest: bytes) -> Path:
+        """Return the place of a batch's file, whether or not it exists."""
+        return self.root / f"{batch.hex()}/{digest.hex()}"
+
+    def _partial(self, batch: bytes, digest: bytes) -> Path:
+        return self.path(batch, digest).with_suffix(PARTIAL_SUFFIX)
+
+    def names(self) -> Iterator[str]:
+        """Yield the names of the batches' folders and files, reading only as many as the caller takes."""
+        for folder in _entries(self.root):
+            yield folder.name
+            yield from (file.name for file in _entries(folder.path))
+
+    def batches(self) -> list[bytes]:
+        """Return the ids under which files are stored."""
+        return list(_hashes_in(self.root))
+
+    def written_before(self, time_s: float) -> list[bytes]:
+        """Return the ids whose files arrived before a Unix time. A copied or restored file counts as new."""
+        with self._lock:
+            return [batch for batch in self.batches() if (self.root / batch.hex()).stat().st_ctime < time_s]
+
+    def measure(self) -> Iterator[None]:
+        """Add up the files' sizes, and delete temporary files. It yields after each file."""
+        changes, before, total, linked = self.changes, self.size_bytes, 0, set[int]()
+        for batch in self.batches():
+            remove_abandoned(str(self.root / batch.hex()))
+            for entry in _entries(self.root / batch.hex()):
+                with suppress(FileNotFoundError):
+                    state = Path(entry).stat()
+                    total += 0 if state.st_ino in linked else state.st_size
+                    if state.st_nlink > 1:
+                        linked.add(state.st_ino)
+                yield
+        with self._lock:
+            if changes == self.changes or not self._is_measured:
+                self.size_bytes, self._is_measured = total + max(self.size_bytes - before, 0), True
+
+    def survey(self) -> Iterator[None]:
+        """Check every file's hash, and correct the list and the size by the result. It yields after each short step."""
+        shared: set[bytes] = set()
+        for batch in {*self.batches(), *self._listed.attaching_batches()}:
+            for digest in self._known(batch):
+                if not self._listed.is_open:  # the node is stopping
+                    return
+                if (yield from _hash_in_steps(self.path(batch, digest), digest, shared)):
+                    self._note(batch, digest, is_lost=False)
+                else:
+                    self.check(batch, digest)
+                yield
+        yield from self.measure()
+
+    def _known(self, batch: bytes) -> Iterator[bytes]:
+        yield from self._listed.attachments_of(batch)
+        found = _hashes_in(self.root / batch.hex())
+        yield from (digest for digest in found if self._listed.is_attachment_lost(batch, digest) is None)
+
+    def check(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether a file is there and has its hash, and note that. A damaged one stays until it is replaced."""
+        is_whole = has_hash(self.path(batch, digest), digest)
+        self._note(batch, digest, is_lost=not is_whole)
+        return is_whole
+
+    def _note(self, batch: bytes, digest: bytes, *, is_lost: bool) -> None:
+        with self._lock:
+            was_lost = self._listed.is_attachment_lost(batch, digest)
+            if was_lost == is_lost or (was_lost is None and not self.path(batch, digest).exists()):
+                return
+            if is_lost and not self._listed.has_lost_attachments(batch):
+                text = "labels or attachments of batch %s are lost or damaged; its author can submit it again"
+                _log.warning(text, batch.hex())
+            self._listed.note_attachments(batch, (digest,), is_lost=is_lost)
+            self.changes += 1
+
+    def size_of(self, batch: bytes, digest: bytes) -> int:
+        """Return the size of a batch's file without checking its content, or 0 if it is missing."""
+        return _size(self.path(batch, digest))
+
+    def has(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether a batch's file is there, and is not known to be damaged."""
+        return self.size_of(batch, digest) > 0 and not self._listed.is_attachment_lost(batch, digest)
+
+    def is_image(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether a file is there and begins as an image."""
+        with suppress(FileNotFoundError), self.path(batch, digest).open("rb") as file:
+            return format_of(file.read(HEAD_BYTES)) is not None
+        return False
+
+    def get(self, batch: bytes, digest: bytes) -> bytes | None:
+        """Return a whole file, or None if it is missing or damaged."""
+        data = None
+        with suppress(FileNotFoundError):
+            data = read_checked(self.path(batch, digest), digest)
+        self._note(batch, digest, is_lost=data is None)
+        return data
+
+    def piece(self, batch: bytes, digest: bytes, offset: int) -> bytes | None:
+        """Return up to `PIECE_BYTES` of a file, or None if it is missing. Only a file of one piece is checked."""
+        if self.size_of(batch, digest) <= PIECE_BYTES:
+            data = self.get(batch, digest)
+            return None if data is None else data[offset:]
+        if self.has(batch, digest):
+            with suppress(FileNotFoundError), self.path(batch, digest).open("rb") as file:
+                file.seek(offset)
+                return file.read(PIECE_BYTES)
+        return None
+
+    def write(self, batch: bytes, files: Mapping[bytes, bytes]) -> None:
+        """Store and sync whole files, by their hashes, which the caller has verified."""
+        for digest, data in files.items():
+            with self._lock:
+                path = self._vacate(batch, digest)
+                write_file(path, data, mode=FILE_MODE, durability=Durability.NONE)
+                self._count(len(data))
+        with self._deleted_on_failure([self.path(batch, digest) for digest in files]):
+            self.acknowledge(batch, files)
+
+    @contextmanager
+    def _deleted_on_failure(self, paths: Iterable[Path]) -> Iterator[None]:
+        """Linux reports a failed write only once, so a second sync could succeed without writing these files."""
+        try:
+            yield
+        except OSError:
+            with self._lock:
+                for path in paths:
+                    self._unlink(path)
+            raise
+
+    def acknowledge(self, batch: bytes, digests: Collection[bytes]) -> None:
+        """Sync verified files, and list them as uploaded."""
+        paths = [self.path(batch, digest) for digest in digests]
+        sync_files(paths)
+        with self._lock:
+            self._listed.note_attachments(batch, digests, is_lost=False)
+            self.changes += 1
+
+    def received_bytes(self, batch: bytes, file: RecordedFile) -> int:
+        """Return the offset at which an interrupted upload continues."""
+        return max(min(_size(self._partial(batch, file.digest)), file.size_bytes - 1), 0)
+
+    def add_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
+        """Store a piece at an offset up to `received_bytes`. The last one completes the file, or raises WrongContentError."""
+        partial, end = self._partial(batch, file.digest), offset + len(data)
+        with self._assembling:
+            with self._lock:
+                self._make_folder(batch)
+                partial.touch(FILE_MODE)
+                with partial.open("r+b") as stream:
+                    self._count(max(end - stream.seek(0, os.SEEK_END), 0))
+                    stream.seek(offset)
+                    stream.write(data)
+            with self._deleted_on_failure([partial]):
+                sync_files([partial])
+            if end < file.size_bytes:
+                return
+            is_whole = has_hash(partial, file.digest)
+            with self._lock:
+                if not is_whole:
+                    self._unlink(partial)
+                    raise WrongContentError
+                self._unlink(self.path(batch, file.digest))
+                partial.rename(self.path(batch, file.digest))
+        self.acknowledge(batch, (file.digest,))
+
+    def share(self, source: bytes, batch: bytes, digest: bytes) -> bool:
+        """Give a batch the file of the batch `source`, and return whether that worked. Call `acknowledge` afterwards."""
+        if self.check(source, digest):
+            with self._lock, suppress(OSError):  # without hard links, the author uploads the file again
+                self._vacate(batch, digest).hardlink_to(self.path(source, digest))
+                return True
+        return False
+
+    def remove(self, batches: Iterable[bytes]) -> int:
+        """Delete all files of these batches, and return how many batches had any."""
+        removed = 0
+        for batch in batches:
+            folder = self.root / batch.hex()
+            for entry in _entries(folder):
+                with self._lock:
+                    self._unlink(Path(entry))
+            with self._lock, suppress(FileNotFoundError):
+                self._listed.forget_attachments(batch)
+                folder.rmdir()
+                sync_folder(self.root)
+                removed += 1
+        return removed
+
+    def remove_files(self, batch: bytes, digests: Collection[bytes]) -> int:
+        """Delete some files of a batch, and return how many there were."""
+        with self._lock:
+            self._listed.forget_attachments(
+                batch, digests
+            )  # first, so that no crash makes them count as lost
+            removed = sum(self._unlink(self.path(batch, digest)) for digest in digests)
+            with suppress(OSError):  # the batch has other files
+                (self.root / batch.hex()).rmdir()
+        return removed
+
+    def erase_images(self, digests: Collection[bytes]) -> int:
+        """Delete the attachments that are these erased images, and return how many there were.
+
+        Anybody can register and erase the hash of another author's table, so a file that is no image stays.
+        """
+        removed = 0
+        for batch in self.batches() if digests else ():
+            found = (digest for digest in _hashes_in(self.root / batch.hex()) if digest in digests)
+            if images := [digest for digest in found if self.is_image(batch, digest)]:
+                removed += self.remove_files(batch, images)
+        return removed
+
+    def _make_folder(self, batch: bytes) -> None:
+        if not (folder := self.root / batch.hex()).is_dir():
+            for level in (self.root.parent, self.root, folder):
+                make_folders(level, mode=FOLDER_MODE)
+
+    def _vacate(self, batch: bytes, digest: bytes) -> Path:
+        """Delete what there is of a file, and return its place."""
+        self._make_folder(batch)
+        self._unlink(self._partial(batch, digest))
+        self._unlink(path := self.path(batch, digest))
+        return path
+
+    def _unlink(self, path: Path) -> bool:
+        with suppress(FileNotFoundError):
+            state = path.stat()
+            path.unlink()
+            self._count(-state.st_size if state.st_nlink == 1 else 0)
+            return True
+        return False
+
+    def _count(self, size_bytes: int) -> None:
+        self.size_bytes = max(self.size_bytes + size_bytes, 0)
+        self.changes += 1
+
+
+def has_hash(path: Path, digest: bytes) -> bool:
+    """Return whether a file of any size is there, can be read, and has this hash."""
+    try:
+        with path.open("rb", buffering=0) as file:
+            return RecordedFile.of_pieces(pieces_of(file)).digest == digest
+    except OSError as error:
+        if error.errno not in {errno.ENOENT, errno.EIO}:
+            raise
+        return False
+
+
+def _hash_in_steps(path: Path, digest: bytes, shared: set[bytes]) -> Generator[None, None, bool]:
+    """Do what `has_hash` does. `shared` remembers the large intact files, so that their other links are not read."""
+    state = hashlib.sha256()
+    with suppress(OSError), path.open("rb", buffering=0) as file:
+        key = b"%b%d" % (digest, os.fstat(file.fileno()).st_ino)
+        if key in shared:
+            return True
+        for piece in pieces_of(file):
+            state.update(piece)
+            yield
+        if state.digest() == digest and file.tell() > PIECE_BYTES:
+            shared.add(key)
+    return state.digest() == digest
+
+
+def _entries(folder: Path | str) -> Iterator[os.DirEntry[str]]:
+    with suppress(FileNotFoundError, NotADirectoryError), os.scandir(folder) as entries:
+        yield from entries
+
+
+def _hashes_in(folder: Path) -> Iterator[bytes]:
+    return (bytes.fromhex(entry.name) for entry in _entries(folder) if _NAME.fullmatch(entry.name))
+
+
+def _size(path: Path) -> int:
+    with suppress(OSError):
+        return path.stat().st_size
+    return 0

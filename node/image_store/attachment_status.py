@@ -1,0 +1,109 @@
+"""Determines from the chain which files a batch has attached, and whether a node may keep and serve them.
+
+Published labels go with the first erased image (see `label_status`). A file list and its attachments stay until the
+whole batch is withdrawn or erased, or until they are erased by themselves. Calls read the store, so make them in an
+executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Self
+
+from ...consensus.payloads import Stage
+from ...consensus.statement import BatchHeader, Statement
+from ...consensus.withhold_or_erase_requests import FileState, Publication
+from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
+from ..index.chain_index import ChainReader
+from ..proofs.file_serving_status import BatchChoice, FileStates
+from .attached_files import AttachedFiles
+from .label_status import is_any_withdrawn, why_not_kept
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttachingBatch:
+    """A batch with the files that its clustering stage records."""
+
+    parts: Sequence[bytes]
+    author: bytes
+    header: BatchHeader
+    recorded: Mapping[AttachmentKind, RecordedFile]
+    """Empty unless the batch is published."""
+
+    @classmethod
+    def read(
+        cls, chain: ChainReader, parts: Sequence[bytes], waiting: Mapping[bytes, Statement] | None = None
+    ) -> Self | None:
+        """Look up the first of `parts` on the chain or among the `waiting` statements. None if it is no first part."""
+        waiting, place = waiting or {}, chain.place_of(parts[0])
+        pending = waiting[parts[0]].header if parts[0] in waiting else None
+        header = pending if place is None else chain.header_at(place)[1]
+        if header is None or header.batch is None or header.batch.part_index:
+            return None
+        mined = chain.statement(header.batch.clustering)
+        clustering = waiting.get(header.batch.clustering) if mined is None else mined[1]
+        stage = None if clustering is None else clustering.decode_payload()
+        recorded = recorded_files(stage.details) if isinstance(stage, Stage) else {}
+        choice = BatchChoice.of(chain, header, waiting.get(header.batch.model))
+        if choice.publication is not Publication.PUBLISHED:
+            recorded = {}
+        return cls(parts=parts, author=header.author, header=header.batch, recorded=recorded)
+
+    @property
+    def id(self) -> bytes:
+        """The id of the first part, under which the files are stored."""
+        return self.parts[0]
+
+    def kind_of(self, digest: bytes) -> AttachmentKind:
+        """Return the kind whose rules apply to a file. One that no stage records follows the file list."""
+        kinds = (kind for kind, file in self.recorded.items() if file.digest == digest)
+        return next(kinds, AttachmentKind.FILE_LIST)
+
+    def why_gone(self, chain: ChainReader, states: FileStates, kind: AttachmentKind) -> FileState | None:
+        """Return `ERASED` or `WITHDRAWN` if a node no longer takes or serves files of this kind, and else None."""
+        if kind is AttachmentKind.LABELS:
+            return why_not_kept(chain, states, self.parts, self.header.clustering)
+        if are_attachments_erased(chain, self.parts):
+            return FileState.ERASED
+        if is_any_withdrawn(chain, (self.header.clustering, self.header.model)):
+            return FileState.WITHDRAWN
+        if all(is_any_withdrawn(chain, (part,)) for part in self.parts):
+            return FileState.WITHDRAWN
+        return None
+
+
+def are_attachments_erased(chain: ChainReader, parts: Sequence[bytes]) -> bool:
+    """Return whether erasure requests name a batch's attachments, or all its images."""
+    if ATTACHMENTS_RECORD in chain.erasures_of(parts[0]):
+        return True
+    return all(_is_all_erased(chain, part, len(parts)) for part in parts)
+
+
+def _is_all_erased(chain: ChainReader, part: bytes, known_parts: int) -> bool:
+    named, place = chain.erasures_of(part), chain.place_of(part)
+    header = chain.header_at(place)[1].batch if named and place is not None else None
+    if header is None or known_parts < header.part_count:  # a restored node may still lack parts
+        return False
+    return None in named or all(index in named for index in range(header.record_count))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DueDeletion:
+    """What a node deletes of a batch's attached files, once an erasure has affected that batch."""
+
+    batch: bytes
+    is_everything: bool
+    labels: RecordedFile | None
+
+    @classmethod
+    def read(cls, chain: ChainReader, parts: Sequence[bytes]) -> Self:
+        found = AttachingBatch.read(chain, parts)
+        labels = None if found is None else found.recorded.get(AttachmentKind.LABELS)
+        return cls(batch=parts[0], is_everything=are_attachments_erased(chain, parts), labels=labels)
+
+    def carry_out(self, files: AttachedFiles) -> int:
+        """Delete the files, which can take too long for a read transaction. Return 1 if there were any."""
+        if self.is_everything:
+            return files.remove((self.batch,))
+        return 0 if self.labels is None else files.remove_files(self.batch, (self.labels.digest,))
