@@ -77,9 +77,12 @@ class SplitWatch:
         final = self._chain.checkpoint_height
         if best is not None and best.height >= final:
             return None
-        heights = [
-            place[0] for place in self._final_blocks() if place[0] <= final and not self._is_active(place)
-        ]
+        voted = [place for place in self._final_blocks(1) if place[0] <= final and not self._is_active(place)]
+        heights: list[int] = []
+        with suppress(StoreError):
+            heights += (
+                place[0] for place in voted if place in self._final_blocks(self._quorum_after(place[0]))
+            )
         return Split(fork_height=None, final_height=max(heights)) if heights else None
 
     def _of_branch(self, tip: HeaderNode) -> Split | None:
@@ -111,7 +114,7 @@ class SplitWatch:
             changes |= changed_quorums(reader)
         return changes[max(start for start in changes if start <= height)]
 
-    def _final_blocks(self, quorum: int | None = None) -> frozenset[BlockPlace]:
+    def _final_blocks(self, quorum: int) -> frozenset[BlockPlace]:
         return self._chain.votes.with_quorum(self._kept(), quorum)
 
     def _kept(self) -> list[Statement]:

@@ -17,7 +17,7 @@ SEARCHED_WHOLE: Final = 20
 
 
 def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
-    """Return the draft that a folder's `registration.json` names, or else the newest one that was read from its path."""
+    """Return the draft that a folder's `registration.json` names. Without that file, return the newest one of its path."""
     named, of_path = None, None
     with suppress(*DAMAGE):
         named = read_registration(folder)
@@ -26,7 +26,7 @@ def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
             draft, part = group.draft(), group.statement("part-0000")
             if named is not None and part is not None and part.id == named.parts[0]:
                 return draft
-            if Path(draft.path).resolve() == folder.resolve():
+            if named is None and Path(draft.path).resolve() == folder.resolve():
                 of_path = draft
     return of_path
 

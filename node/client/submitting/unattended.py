@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, RefusedError
+from ..base.errors import CheckFailedError, RefusedError, UnreachableError
 from .key_rotation_lookup import predecessors
 from .lost_batches import is_lost, published, reopen_lost
 from .outbox import Draft, Outbox, OutboxBatch
@@ -146,7 +146,7 @@ class UnattendedSubmitter:
         )
         async for batch in resume_batches(client, earlier, lambda _: self.key, delivery, wait=1, author=key):
             if batch.error is not None:
-                if batch.blocked_key == key:
+                if batch.blocked_key == key or (lost and isinstance(batch.error, UnreachableError)):
                     raise batch.error
                 self._warn(f"could not confirm the earlier batch {batch.path}: {batch.error.diagnostics()}")
             for warning in () if batch.receipt is None else batch.receipt.warnings:

@@ -336,7 +336,9 @@ def _copy_moving(item: BackupItem, source: Path, target: Path, reading: Access) 
             shutil.rmtree(target / gone, ignore_errors=True)
         if copied == present:
             break
-    else:
+    else:  # what moved during the last pass is not at its new place yet
+        done = {source / file.relative_to(target) for file in files_in(target)}
+        _copy(item, source, target, reading, in_use=True, skip=done)
         sync_tree(target)
     sizes = [file.stat().st_size for file in files_in(target)]
     return Copied(name=item.name, files=len(sizes), size_bytes=sum(sizes))
