@@ -35,6 +35,7 @@ from .explorer.page_helpers import not_found_as_page
 from .explorer.pages import add_pages
 from .explorer.statement_page import LABELS
 from .explorer.thumbnails import THUMBNAILS
+from .image_store.operator_hidden import HiddenImages
 from .image_store.regenerated_portraits import RegeneratedPortraits
 from .image_store.unservable_files import WithheldFiles
 from .proofs.absence import AbsenceProver
@@ -183,8 +184,8 @@ class ApiServer:
         """
         listening = await self._listen()
         config = self._config
-        hidden = None if config.images is None else config.images.hidden.statements
-        reader, links = SnapshotReader(self._node.chain, hidden), LinkProver(config.links)
+        hidden = HiddenImages() if config.images is None else config.images.hidden
+        reader, links = SnapshotReader(self._node.chain, hidden.statements, hidden), LinkProver(config.links)
         reader.catalogue.keep_in(config.catalogue)
         reader.catalogue.is_built_in_background = True
         objects = await asyncio.to_thread(self._open_images, reader)

@@ -24,6 +24,8 @@ class GroupMember:
     part_count: int
     stages: tuple[bytes, ...] = ()
     """The ids of its model's and its clustering's stage, which tell one author's registrations apart."""
+    version: str = ""
+    """Its `version_key`. Parts of different versions are never combined."""
 
 
 def choose_parts(
@@ -36,7 +38,7 @@ def choose_parts(
     """
     tried = set()
     for first in members:
-        registration = (first.author, first.public, first.part_count)
+        registration = (first.author, first.public, first.part_count, first.version)
         if registration in tried or part not in {None, first.id}:
             continue
         tried.add(registration)
@@ -44,7 +46,7 @@ def choose_parts(
         own = [member for member in members if member.author == first.author]
         alike = [member for member in own if part is not None and member.stages == first.stages]
         for member in (*alike, *own, *members):
-            if (member.public, member.part_count) == (first.public, first.part_count):
+            if (member.public, member.part_count, member.version) == registration[1:]:
                 chosen.setdefault(member.part_index, member)
         parts = [chosen[index] for index in sorted(chosen)]
         if len(parts) == first.part_count and group_id(item.records_root for item in parts) == group:

@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from ..formats.identification import FORMATS
+from .citation import bibtex
 from .layout import IMAGES, METADATA_FILE, PROOF_FILE, ZIP_FILE
 from .table import FILE_NAME
 
@@ -59,6 +60,16 @@ class Published:
     """The author's name or key, as plain text."""
     time_ms: int
     link: str | None
+    version: int = 1
+
+    def citation(self, title: str, credit: str | None) -> dict[str, object]:
+        """Return the properties that say how to cite the batch. `credit` is what its model's licence asks for."""
+        known = self.properties()
+        year, url = int(str(known["datePublished"])[:4]), str(known["url"])
+        entry = bibtex(
+            batch=self.batch, title=title, author=self.author, year=year, version=self.version, url=url
+        )
+        return {"citeAs": entry, "version": f"{self.version}.0.0", "creditText": credit}
 
     def properties(self) -> dict[str, object]:
         """Return the properties. Without a link, `url` is a URN with the ids of the network and the batch."""
@@ -100,17 +111,22 @@ def croissant_for_page(
     title: str | None,
     files_url: str,
     has_zip: bool,
+    has_own_layout: bool = False,
 ) -> dict[str, object]:
     """Return the description that a batch's page embeds. It leads to the downloads, which are below `files_url`.
 
     They have no checksums, because a checkpoint or a withdrawal changes them. Croissant calls that a live data set.
+    With `has_own_layout`, the zip is the author's folder, whose records are not described.
     """
     content = _content(about, table) | published.properties() | {"isLiveDataset": True}
     content["name"] = title or about.title
+    content |= published.citation(title or about.title, about.credit)
     if has_zip:
         archive = _file_object(_ARCHIVE, f"{files_url}/{ZIP_FILE}", "application/zip")
         inside = [{**item, "containedIn": {"@id": _ARCHIVE}} for item in _distribution(about, None)]
         content["distribution"] = [archive, *inside]
+        if has_own_layout:
+            content |= {"distribution": [archive], "recordSet": None}
     else:
         proof = _file_object(PROOF_FILE, f"{files_url}/{PROOF_FILE}", "application/octet-stream")
         content |= {"distribution": [proof], "recordSet": None}
@@ -172,6 +188,11 @@ def with_publication(text: str, published: Published) -> str:
     return _encode(
         content | {name: value for name, value in new.items() if name not in content or name in renewed}
     )
+
+
+def with_citation(text: str, published: Published, title: str, credit: str | None) -> str:
+    """Add `citeAs` and `version` to a file that `croissant_text` has written."""
+    return _encode(json.loads(text) | published.citation(title, credit))
 
 
 def with_croissant_title(

@@ -25,11 +25,19 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "get_upgrade": "`requests` are those made since the last decision.",
     "get_blocks": _NEXT_PAGE,
     "get_data_sets": "Lists each published batch once all its parts are on the chain, 20 by default. Any author may "
-    "use any `title`, so show it only with the author. `download_bytes` is estimated from a few files. `width` and "
+    "use any `title`, so show it only with the author. `download_bytes` is estimated from a sample. `width` and "
     "`height_pixels` are null if the images differ in size. `removed_images` counts those that were withdrawn or "
-    "erased in this batch. A `pruned` batch must be fetched from another node. A word of `q` may also be the first "
+    "erased. The zip has `available_images`, and `left_out` counts the others by cause. `version` is null for a batch "
+    "with neither a predecessor nor a file list. `replaced_by` is the id of its newest version. "
+    "A `pruned` batch must be fetched from another node. A word of `q` may also be the first "
     "12 or more digits of an id or of an author's key. `truncated` is true while the node is indexing its chain: the "
     "page and `total` then cover only the newest blocks, and there is no next page. " + _NEXT_PAGE,
+    "get_batch_versions": "Both lists have the oldest version first, and follow at most 100. `later` has only versions "
+    "that count: by the same key or its successor, and not withdrawn, disputed or wholly erased. The lists leave out "
+    "what the operator has hidden, and `replaced` does not.",
+    "get_batch_losses": "A batch in the mempool has an entry for each part, in which `waits_to_replace` says whether it "
+    "names this batch as its predecessor.",
+    "get_batch_withdrawals": "Includes the images that were removed through another batch. The batch may be in the mempool.",
     "get_batch_ids": "Returns at most 8 ids, and has `truncated` if there are more. "
     "The mempool counts only if nothing on the chain matches.",
     "get_batches_by_root": "Includes the batches in the mempool, so it shows whether a batch was submitted before. "

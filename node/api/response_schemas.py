@@ -11,6 +11,7 @@ from typing import Final
 
 from .base.json_schema_helpers import FLAG, HEX, NUMBER, REAL, TEXT, Schema, maybe, named, record, some
 
+_VERSION: Final = {"id": HEX, "title": maybe(TEXT), "author": HEX, "version": NUMBER, "time_ms": NUMBER}
 _REASONS: Final = some(record(cause=TEXT, severity=TEXT, text=TEXT))
 _STAGE_FIELDS: Final = {
     "stage_type": TEXT,
@@ -405,12 +406,20 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
                     id=HEX, short_id=TEXT, link=TEXT, parts=some(HEX), title=maybe(TEXT), author=HEX,
                     author_name=maybe(TEXT), model=maybe(TEXT), terms=maybe(TEXT), images=NUMBER, width=maybe(NUMBER),
                     height_pixels=maybe(NUMBER), download_bytes=maybe(NUMBER), result=TEXT, removed_images=NUMBER,
+                    available_images=NUMBER, version=maybe(NUMBER), replaced_by=maybe(HEX),
+                    left_out=record(withdrawn=NUMBER, erased=NUMBER, unpublished=NUMBER, hidden=NUMBER),
                     pruned=FLAG, height=NUMBER, time_ms=NUMBER,
                 )
             ),
         ),
         "get_batch_ids": record("truncated", ids=some(HEX), truncated=FLAG),
         "get_batch_parts": record(parts=some(HEX)),
+        "get_batch_versions": record(
+            **_VERSION, replaced=FLAG, earlier=some(record(**_VERSION)), later=some(record(**_VERSION))
+        ),
+        "get_batch_losses": record(
+            batches=some(record("waits_to_replace", id=HEX, title=maybe(TEXT), images=NUMBER, waits_to_replace=FLAG))
+        ),
         "get_batch_withdrawals": record(batch=HEX, withdrawn=some(NUMBER), erased=some(NUMBER)),
         "get_batch_grants": record(
             truncated=FLAG,

@@ -204,6 +204,26 @@ ROUTES: Final[tuple[Route, ...]] = (
         errors=(404,),
     ),
     _get(
+        "/v1/batches/{id}/versions",
+        registry.get_batch_versions,
+        "The earlier and later versions of a batch, by the id of a part or of the group",
+        errors=(404,),
+    ),
+    _get(
+        "/v1/batches/{id}/losses",
+        registry.get_batch_losses,
+        "The author's other batches that would lose images if this part were withdrawn or erased",
+        query=(
+            Query(
+                name="action",
+                about="`withdraw`, which is the default, or `erase`",
+                pattern="^(withdraw|erase)$",
+            ),
+            Query(name="record", about="ask about this image of the part alone", maximum=2**32 - 1),
+        ),
+        errors=(404,),
+    ),
+    _get(
         "/v1/batches/{id}/dataset.zip",
         get_batch_zip,
         "A published batch as a zip, with the files that `facechain fetch` writes",

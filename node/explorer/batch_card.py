@@ -14,7 +14,6 @@ from ...consensus.audit.model_terms import DECLARED_ORIGIN
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import Stage
 from ...consensus.statement import BatchHeader
-from ...consensus.withhold_or_erase_requests import FileState
 from ...media.dataset import card
 from ...media.dataset.built_in_models import VARIETIES
 from ...media.dataset.croissant import Published, croissant_for_page
@@ -25,18 +24,29 @@ from ...media.dataset.published_labels import RecordedFile
 from ...media.dataset.table import CLUSTER, encode_row
 from ...media.dataset.table_summary import summarize_table
 from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hidden_by_operator, hides_card
+from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hides_card
 from ..api.handlers.batch_downloads import why_no_download, zip_name
 from ..api.handlers.server_config_and_context import ApiContext
-from ..api.views.batch_proof import linked_parts
+from ..api.views.batch_parts import linked_parts
+from ..api.views.batch_summary import StoredFiles
 from ..image_store.label_status import is_any_withdrawn
 from ..image_store.s3_bucket import StorageUnavailable
 from ..proofs.key_names import names_of
+from ..proofs.left_out_images import spread
+from .authors_folder import folder_view
 from .label_summaries import LabelColumn, LabelSummaries
 
 FORMATS_SAMPLED: Final = 8
 """From this many files, the page takes the formats of all."""
 COLUMNS_SHOWN_MAX: Final = 24
+_LOAD: Final = "\n".join(card.LOAD_LINES)
+_LOAD_FOLDER: Final = _LOAD.replace('"FOLDER"', '"imagefolder", data_dir="FOLDER"')
+"""An author's folder has no card of ours, so `datasets` could take its tables for the data."""
+_INSTALL: Final = {
+    "warning": card.INSTALL_WARNING,
+    "steps": card.INSTALL_STEPS,
+    "command": card.INSTALL_COMMAND,
+}
 
 
 def card_view(
@@ -61,7 +71,9 @@ def card_view(
     if recipe is not None:
         row |= portrait_columns(recipe.seed, 0, recipe.options, "")
     authored = {column.name: column.kind for column in published or () if column.name not in row}
-    refusal, suffixes = _sample_files(snapshot, context, data)
+    refusal, suffixes = _sample_files(context, data)
+    if (folder := folder_view(snapshot, context.objects, data)) and folder["lacks_files"]:
+        refusal = Refusal.LACKS_FILES
     refusal = Refusal.HIDDEN if is_hidden else refusal
     about = card.DataCard(
         title=f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
@@ -75,23 +87,19 @@ def card_view(
         columns=column_meanings(row, authored),
         suffixes=suffixes,
     )
-    table, author = summarize_table([encode_row(row)], counted=()), bytes.fromhex(data["author"])
+    table = summarize_table([encode_row(row)], counted=())
     croissant = croissant_for_page(
         card.description_of(about),
         replace(table, types={**table.types, **authored}),
-        Published(
-            batch=link.batch,
-            network=snapshot.genesis.network_id,
-            author=names_of(snapshot.chain, snapshot.state).get(author, data["author"]),
-            time_ms=data["time_ms"],
-            link=str(link),
-        ),
+        _registration(snapshot, data, link),
         title=data["title"],
         files_url=f"{link.node.rstrip('/')}/v1/batches/{link.batch.hex()}",
         has_zip=refusal is None and why_no_download(context) is not Refusal.OFF,
+        has_own_layout=bool(folder),
     )
     return {
         "facts": about.facts,
+        "folder": folder,
         "variety": about.variety and f"{about.variety}. {VARIETIES[about.variety]}",
         "published": published,
         "columns_shown": COLUMNS_SHOWN_MAX,
@@ -100,13 +108,21 @@ def card_view(
         "zip_name": zip_name(link.batch),
         "portraits_max": context.config.download_portraits_max,
         "operator_url": context.config.operator_url,
-        "load": "\n".join(card.LOAD_LINES),
-        "install": {
-            "warning": card.INSTALL_WARNING,
-            "steps": card.INSTALL_STEPS,
-            "command": card.INSTALL_COMMAND,
-        },
+        "load": _LOAD_FOLDER if folder else _LOAD,
+        "install": _INSTALL,
+        "has_faces": context.config.faces and not context.config.read_token and data["is_whole"],
     }
+
+
+def _registration(snapshot: ChainSnapshot, data: Mapping[str, Any], link: BatchLink) -> Published:
+    return Published(
+        batch=link.batch,
+        network=snapshot.genesis.network_id,
+        author=names_of(snapshot.chain, snapshot.state).get(bytes.fromhex(data["author"]), data["author"]),
+        time_ms=data["time_ms"],
+        link=str(link),
+        version=data["version"],
+    )
 
 
 def _published_labels(
@@ -134,29 +150,18 @@ def _published_labels(
     return None if file is None else summaries.of(file, recorded)
 
 
-def _sample_files(
-    snapshot: ChainSnapshot, context: ApiContext, data: Mapping[str, Any]
-) -> tuple[Refusal | None, tuple[str, ...]]:
+def _sample_files(context: ApiContext, data: Mapping[str, Any]) -> tuple[Refusal | None, tuple[str, ...]]:
     """Return why the node would probably refuse the zip, and the suffixes of the images."""
-    chain, objects = snapshot.chain, context.objects
-    sample: list[bytes] = data["sample"]
-    hidden = hidden_by_operator(context, sample)
-    served = [
-        digest
-        for digest in sample
-        if digest not in hidden and snapshot.files.state(chain, digest) is FileState.PUBLISHED
-    ]
-    if objects is None:
+    files: StoredFiles = data["files"]
+    objects, held, lacking = context.objects, files.held, files.lacking
+    if objects is None or data["is_pruned"]:
         return Refusal.LACKS_FILES, ()
-    if not served and len(sample) == data["images"]:
+    if not data["available_images"]:
         return Refusal.HIDDEN, ()
-    held = [digest for digest in served if objects.holds(digest)]
-    lacking = (len(served) - len(held)) * data["all_images"] / max(len(sample), 1)
     suffixes = {".png"} if lacking or not held else set()
     with suppress(StorageUnavailable):
         heads = filter(
-            None,
-            (objects.get(digest, size=HEAD_BYTES) for digest in held[:: len(held) // FORMATS_SAMPLED or 1]),
+            None, (objects.get(digest, size=HEAD_BYTES) for digest in spread(held, FORMATS_SAMPLED))
         )
         suffixes.update(image_file_name("", head) for head in heads)
     refusal = None

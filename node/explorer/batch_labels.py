@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from ...consensus.audit.model_terms import DECLARED_ORIGIN
@@ -21,8 +20,8 @@ from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOp
 from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.image_registrations import stage_summary
-from ..bounded_dict import put_bounded
 from ..proofs.revocation_status import RevocationReader
+from ..sized_cache import SizedCache
 from .label_summaries import LabelSummaries
 
 if TYPE_CHECKING:
@@ -31,8 +30,9 @@ if TYPE_CHECKING:
 
 CLUSTER: Final = "cluster"
 PERSON: Final = "person"
-PARTS_KEPT: Final = 128
-"""Number of statements whose labels are cached. An image takes 12 bytes, and a statement usually has up to 10,000."""
+KEPT_BYTES: Final = 16 * 2**20
+"""Memory for cached labels."""
+_PART_BYTES, _IMAGE_BYTES = 1_000, 12
 
 _RECORD: Final = [("hashes", "V64"), ("index", ">u4"), ("cluster", ">u2")]
 _POSITIONS: Final = {
@@ -93,15 +93,13 @@ class LabelCache:
     """Keeps labels by statement id. The id fixes records, seed and stages, so no entry goes stale. Thread-safe."""
 
     def __init__(self) -> None:
-        self._parts: dict[bytes, PartLabels] = {}
-        self._lock = Lock()
+        self._parts = SizedCache[bytes, PartLabels](KEPT_BYTES)
         self.published = LabelSummaries()
 
     def of(self, snapshot: ChainSnapshot, statement: Statement) -> PartLabels:
         """Return the labels of a batch statement that is on the chain."""
         labels = self._parts.get(statement.id) or PartLabels(snapshot, statement)
-        with self._lock:
-            put_bounded(self._parts, statement.id, labels, PARTS_KEPT, refresh=True)
+        self._parts.put(statement.id, labels, _PART_BYTES + _IMAGE_BYTES * len(labels.clusters))
         return labels
 
 

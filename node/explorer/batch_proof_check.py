@@ -29,7 +29,7 @@ from ...media.verdict.record_match import is_file_of
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.lanes import Lane, in_lane
 from ..api.handlers.server_config_and_context import ApiContext
-from ..api.views.data_sets import batch_title
+from ..api.views.batch_parts import batch_title
 from ..api.views.revocation_status import reasons_view
 from ..index.chain_index import RecordPlace
 from ..proofs.revocation_status import RevocationReader

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
@@ -10,7 +11,11 @@ from urllib.parse import urlencode
 
 import numpy as np
 
+from ...consensus.audit import declared_image_kind as kinds
+from ...consensus.audit.batch_versions import version_number
 from ...consensus.image_records import NO_CLUSTER
+from ...consensus.statement import BatchHeader
+from ...consensus.withhold_or_erase_requests import Publication
 from ...media.portraits.labels import portrait_request
 from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
 from ...media.portraits.recipe import PortraitRecipe
@@ -19,27 +24,28 @@ from ..api.base.error_responses import bad_request
 from ..api.base.image_file_storage import ImageFileStore
 from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import read_uint
-from ..api.views.batch_parts import group_parts
-from ..api.views.data_sets import DataSetReader, batch_title, common_size
+from ..api.views.batch_parts import batch_title, link_id, linked_parts, stage_details
+from ..api.views.batch_summary import SummaryReader
+from ..api.views.batch_versions import versions_view
+from ..api.views.data_sets import DataSetReader, common_size
 from ..api.views.image_registrations import stage_summary
+from ..index.block_index import IndexIncomplete
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .image_grid import Page, add_revocation_status, face_view
 from .revocation_status import ImageStatuses
 
-PARTS_JOINED_MAX: Final = 25
-"""A batch with more parts is shown one part at a time, which limits the work that one request can cause."""
 CLUSTERS_LISTED_MAX: Final = 1_000
 """With more clusters, visitors type a number instead of choosing from a list."""
 PEOPLE_PER_PAGE: Final = 12
 FACES_PER_ROW: Final = 8
 PREVIEW_FACES: Final = 8
-FILES_SAMPLED: Final = 64
-"""From this many images, the page estimates how many files the node lacks. A download counts them all."""
 ZIP_BYTES_PER_IMAGE: Final = 220
 """What a zip has besides an image's file: its entry, its record in the proof file, and its compressed row."""
-ZIP_BYTES_FIXED: Final = 15_000
+ZIP_BYTES_PER_PART: Final = 8_000
+"""The usual size of a part's proof."""
+ZIP_BYTES_FIXED: Final = 7_000
 NUMBER_MAX: Final = 2**32 - 1
 
 
@@ -105,15 +111,6 @@ class DataSet:
     def recipe(self) -> PortraitRecipe | None:
         """The seed and the options that all parts share, if they are public portraits."""
         return self._recipe
-
-    def spread(self, count: int) -> list[bytes]:
-        """Return the file hashes of at most `count` images from all over the batch."""
-        total, hashes = int(self._starts[-1]), []
-        for image in dict.fromkeys(at * total // count for at in range(count)):
-            opened, index = self._open(image)
-            if opened is not None:
-                hashes.append(opened.records[index].file_hash)
-        return hashes
 
     def _open(self, image: int) -> tuple[CachedBatch | None, int]:
         """Return the part that has an image, and the image's position in it."""
@@ -192,43 +189,67 @@ def data_set_view(
     stored = snapshot.chain.statement(statement_id)
     if stored is None or (header := stored[1].header.batch) is None:
         return None
-    ids = group_parts(snapshot, statement_id)
-    found = list(filter(None, map(snapshot.chain.statement, ids))) if len(ids) <= PARTS_JOINED_MAX else []
-    is_whole = len(found) == header.part_count
-    found = found if is_whole else [stored]
-    data = DataSet(
-        snapshot, objects, [_Part(place=at, labels=labels.of(snapshot, part)) for at, part in found]
-    )
-    reader, headers = DataSetReader(snapshot, objects), [part.header.batch or header for _, part in found]
-    published = snapshot.catalogue.published_parts(snapshot, [part.id for _, part in found])
-    size_bytes, summary = reader.download_bytes(published) if published else None, data.summary()
-    height, checkpoint = max(at.height for at, _ in found), snapshot.state.checkpoint()
-    # A download has all parts, even if the page shows only one of them.
-    scale = 1 if is_whole else max(len(ids), 1)
+    ids, summaries = linked_parts(snapshot, statement_id), SummaryReader(snapshot, objects)
+    kept = filter(None, map(snapshot.chain.statement, ids))
+    parts = [_Part(place=at, labels=labels.of(snapshot, part)) for at, part in kept]
+    batch, is_pruned = link_id(snapshot, ids, header), len(parts) < len(ids)
+    if is_pruned:
+        ids, parts = (statement_id,), [_Part(place=stored[0], labels=labels.of(snapshot, stored[1]))]
+    data, summary = DataSet(snapshot, objects, parts), summaries.of(ids)
+    publication, files = snapshot.files.publication_at(snapshot.chain, stored[0]), summaries.files(summary)
+    size_bytes = files.size_bytes if publication is Publication.PUBLISHED else None
+    headers = [part.header for part in summary.parts]
+    height, checkpoint = max(part.place.height for part in parts), snapshot.state.checkpoint()
+    versions: dict[str, Any] = {"earlier": [], "later": []}
+    with suppress(IndexIncomplete):
+        versions = versions_view(snapshot, statement_id, summaries)
     return {
-        **summary,
+        **data.summary(),
         **data.browse(read_filters(query), number),
-        # If these images were registered before, the group's id leads to that registration and not to this one.
-        "id": header.group if len(ids) > 1 and group_parts(snapshot, header.group) == ids else statement_id,
-        "title": batch_title(snapshot, headers[0], (part.id for _, part in found)),
-        "author": found[0][1].author.hex(),
+        "id": batch,
+        "title": batch_title(snapshot, headers[0], ids),
+        "is_hidden": all(map(snapshot.text.hides, ids)),
+        "author": snapshot.chain.header_at(parts[0].place)[1].author.hex(),
+        "claimed_as": _claimed_as(snapshot, headers),
+        "version": version_number(stage_details(snapshot, headers[0])),
+        "versions": versions,
         **common_size(headers),
+        "summary": summary,
+        "available_images": summary.available if publication is Publication.PUBLISHED else summary.registered,
+        "files": files,
         "download_bytes": size_bytes,
         "zip_bytes": size_bytes
-        and ZIP_BYTES_FIXED + scale * (size_bytes + ZIP_BYTES_PER_IMAGE * summary["images"]),
-        "all_images": scale * summary["images"],
-        "sample": data.spread(FILES_SAMPLED),
+        and size_bytes
+        + ZIP_BYTES_FIXED
+        + ZIP_BYTES_PER_PART * len(ids)
+        + ZIP_BYTES_PER_IMAGE * summary.available,
         "header": headers[0],
         "recipe": data.recipe,
         "time_ms": snapshot.header_at(height).header.time_ms,
         "is_final": checkpoint is not None and checkpoint[0] >= height,
         "preview": data.preview(),
-        "is_whole": is_whole,
-        "lacks_parts": max(len(ids), 1) < header.part_count,
-        "parts": [part.id.hex() for _, part in found],
+        "is_whole": len(ids) == header.part_count,
+        "is_pruned": is_pruned,
+        "parts": [part.hex() for part in ids],
         "model": stage_summary(snapshot, header.model),
-        "terms": reader.terms(header),
+        "terms": DataSetReader(snapshot, objects).terms(header),
         "filter": stage_summary(snapshot, header.filter),
-        "publication": snapshot.files.publication_at(snapshot.chain, stored[0]).value,
-        "is_provable": all(labels.of(snapshot, part).is_provable for _, part in found),
+        "publication": publication.value,
+        "is_provable": all(part.labels.is_provable for part in parts),
     }
+
+
+def _claimed_as(snapshot: ChainSnapshot, headers: Iterable[BatchHeader]) -> list[str]:
+    """Return what the images of these parts are registered as, in an audit's words."""
+    claims = []
+    for model in dict.fromkeys(header.model for header in headers):
+        stage = stage_summary(snapshot, model)
+        details = stage.get("details", {}).items() if isinstance(stage, dict) else ()
+        claims.append(
+            kinds.claimed_as(
+                has_replaced_faces=kinds.has_replaced_faces(details),
+                is_composite=kinds.is_composite(details),
+                has_covered_faces=kinds.has_covered_faces(details),
+            )
+        )
+    return list(dict.fromkeys(claims))

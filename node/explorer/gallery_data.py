@@ -20,7 +20,8 @@ from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_file_storage import ImageFileStore
 from ..api.views.accounts import role_entries
-from ..api.views.data_sets import DataSetQuery, batch_title, data_sets_view
+from ..api.views.batch_parts import batch_title
+from ..api.views.data_sets import DataSetQuery, data_sets_view
 from ..api.views.image_registrations import stage_summary
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import stage_view

@@ -37,8 +37,21 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
     partial_answers = context.reader.catalogue.partial_answers
     values["is_indexing"] = partial_answers > _partial_answers_before.get(partial_answers)
+    values["network_page"] = network_page(request)
     text = render(template, path=request.path, root=root_of(request), names=names, **values)
     return web.Response(text=text, content_type="text/html")
+
+
+def network_page(request: web.Request) -> str:
+    """Return the page to which the menu's "Network" leads.
+
+    `/network` lists the peers, so the shipped proxy refuses it. A request that names the node's own socket has not come
+    through that proxy.
+    """
+    host, port, *_ = request.get_extra_info("sockname") or ("", 0)
+    return (
+        "network" if request.host in {f"{host}:{port}", f"[{host}]:{port}", f"localhost:{port}"} else "about"
+    )
 
 
 def node_url(request: web.Request) -> str:

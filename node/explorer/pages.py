@@ -19,7 +19,7 @@ from ..api.base.limits import FACES_PER_PAGE
 from ..api.base.parameters import path_hash, query_uint, read_uint
 from ..api.handlers.data_set_handlers import search_words
 from ..api.handlers.read_handlers import read_block_name
-from ..api.handlers.server_config_and_context import CONTEXT, ApiContext, context_of
+from ..api.handlers.server_config_and_context import CONTEXT, context_of
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
 from ..api.views.data_sets import featured_view
@@ -37,7 +37,7 @@ from .gallery_data import Gallery
 from .gallery_pages import CATALOGUE, recently_mined
 from .image_grid import face_page, is_held
 from .network_activity import chain_activity, waiting_statements
-from .page_helpers import Page, as_page, node_url, peer_address, root_of, show_page
+from .page_helpers import Page, as_page, network_page, node_url, peer_address, root_of, show_page
 from .portrait_check import add_portrait_checks, check_shown_portrait
 from .rendering import static_files
 from .search import FOUND_MAX, find, find_models, find_titles
@@ -86,19 +86,21 @@ async def index(request: web.Request) -> web.Response:
     if before is not None:
         listed, newest = await context.reader.view(compute)
         return await show_page(request, "index.html", listed=listed, newest=newest, is_latest=False)
-    if last.shown != _cache_key(context):
+    if last.shown != _cache_key(request):
         async with last.making:
-            if last.shown != (shown := _cache_key(context)):
+            if last.shown != (shown := _cache_key(request)):
                 listed, newest = await context.reader.view(compute)
                 page = await show_page(request, "index.html", listed=listed, newest=newest, is_latest=True)
                 last.shown, last.body = shown, (page.text or "").encode()
     return web.Response(body=last.body, content_type="text/html", charset="utf-8")
 
 
-def _cache_key(context: ApiContext) -> tuple[object, ...]:
+def _cache_key(request: web.Request) -> tuple[object, ...]:
     """Return the home page's cache key, which changes every second and whenever the displayed state changes."""
+    context = context_of(request)
     node, objects = context.node, context.objects
     return (
+        network_page(request),
         node.now_ms() // 1000,
         node.chain.tree.tip.hash,
         context.reader.hidden.ids(),
@@ -200,7 +202,8 @@ async def account(request: web.Request) -> web.Response:
 async def network(request: web.Request) -> web.Response:
     """Show the network page: recent activity, peers, roles, proposed role changes and consensus parameters.
 
-    The page also lists the keys that signed conflicting blocks or statements (equivocations).
+    The page also lists the keys that signed conflicting blocks or statements (equivocations). At `/about`, it
+    leaves out the peers.
     """
     context = context_of(request)
     stored, roles, proposals = await context.reader.view(
@@ -217,7 +220,7 @@ async def network(request: web.Request) -> web.Response:
         roles=roles,
         proposals=proposals["proposals"],
         has_more_proposals=proposals["truncated"],
-        peers=[peer_view(peer) for peer in context.node.peers()],
+        peers=[peer_view(peer) for peer in context.node.peers()] if request.path == "/network" else None,
         params=params_to_json(context.node.chain.params),
         equivocations=equivocations_view(context.node.equivocations),
     )
@@ -250,6 +253,13 @@ async def search(request: web.Request) -> web.Response:
     return response
 
 
+async def robots(_request: web.Request) -> web.Response:
+    """Ask crawlers to leave out the downloads, of which a node sends only a few at a time, and the search."""
+    return web.Response(
+        text="User-agent: *\nAllow: /v1/batches/*/faces/\nDisallow: /v1/batches/\nDisallow: /search\n"
+    )
+
+
 async def static(request: web.Request) -> web.Response:
     """Serve a static file with unlimited caching, since its URL includes a hash of the content."""
     file = static_files().get(request.match_info["name"])
@@ -268,6 +278,8 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
     ("GET", "/image/{hash}", image),
     ("GET", "/account/{key}", account),
     ("GET", "/network", network),
+    ("GET", "/about", network),
+    ("GET", "/robots.txt", robots),
     ("GET", "/search", search),
     ("GET", "/audit", audit_form),
     ("POST", "/audit", audit_image),

@@ -20,8 +20,7 @@ from ..api.base.parameters import path_hash, query_uint
 from ..api.handlers.batch_downloads import REFUSAL_PARAMETER, why_no_download
 from ..api.handlers.data_set_handlers import link_to
 from ..api.handlers.server_config_and_context import ApiContext, context_of
-from ..api.views.batch_parts import group_parts
-from ..api.views.data_sets import batch_title
+from ..api.views.batch_parts import batch_title, group_parts, link_id
 from ..api.views.revocation_status import reasons_view
 from ..api.views.statements import MempoolStatus, payload_view, statement_view
 from .batch_card import card_view
@@ -66,6 +65,8 @@ async def statement(request: web.Request) -> web.Response:
     if header is None or header.batch is None:
         return await show_page(request, "statement.html", **values)
     if data:
+        if values["against"] == Result.VERIFIED:
+            values["against"] = data["summary"].result.value
         values |= await _card(request, data)
         return await show_page(request, "batch.html", link=link_view(request, data["id"]), **values)
     title = await _title(context, statement_id, header.batch)
@@ -124,7 +125,7 @@ def _check_network(request: web.Request) -> None:
 
 
 async def _statement_for(context: ApiContext, named: bytes) -> bytes:
-    """Return the id of the part that stands for the group `named`. Any other id is returned as it is."""
+    """Return the id of the part that stands for the batch whose link has `named`. Any other id is returned as it is."""
     pool = context.node.pool
     if pool.get_by_id(named) is not None or pool.dropped(named) is not None:
         return named
@@ -132,9 +133,12 @@ async def _statement_for(context: ApiContext, named: bytes) -> bytes:
     waiting = [item.id for item in pool if item.header.batch and item.header.batch.group == named]
 
     def choose(snapshot: ChainSnapshot) -> bytes:
-        if snapshot.chain.place_of(named) is not None:
-            return named
-        if parts := group_parts(snapshot, named):
+        parts, place = group_parts(snapshot, named), snapshot.chain.place_of(named)
+        if place is not None:
+            header = snapshot.chain.header_at(place)[1].batch
+            if header is None or not parts or link_id(snapshot, parts, header) != named:
+                return named
+        if parts:
             statuses = ImageStatuses(snapshot)
             return next((part for part in parts if statuses.of_batch(part) is not Result.WITHDRAWN), parts[0])
         mined = [member.id for member in snapshot.catalogue.members(snapshot.chain, named)]

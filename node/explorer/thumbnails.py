@@ -184,7 +184,10 @@ async def thumbnail(request: web.Request) -> web.Response:
     made = await _find_thumbnail(request, digest)
     if made is None:
         raise not_found("object-not-available", "this node does not show that image", got=digest.hex())
-    return web.Response(body=made.data, content_type=made.media_type, headers={"Cache-Control": CACHE})
+    headers = {"Cache-Control": CACHE}
+    if not context_of(request).config.read_token:  # other sites show it in the preview of a link
+        headers["Cross-Origin-Resource-Policy"] = "cross-origin"
+    return web.Response(body=made.data, content_type=made.media_type, headers=headers)
 
 
 async def _find_thumbnail(request: web.Request, digest: bytes) -> Thumbnail | None:

@@ -30,10 +30,10 @@ from ...consensus.statement import StatementHeader
 from ..store.errors import StoreError
 from .chain_index import ChainReader, Place
 
-FORMAT: Final = 2
-"""Version of the tables. A file of `UPGRADED_FORMAT` is upgraded, and one of any other version is built again."""
-UPGRADED_FORMAT: Final = 1
-"""The same tables, but the texts for searching still have their accents."""
+FORMAT: Final = 3
+"""Version of the tables. A file of the `UPGRADED_FORMATS` is upgraded, and one of any other version is built again."""
+UPGRADED_FORMATS: Final = (1, 2)
+"""Both lack the table of versions. In format 1, the texts for searching still have their accents."""
 BLOCKS_READ_MAX: Final = 1_000
 """If at most this many blocks are missing, a query reads them itself. That takes about a second."""
 NEWEST_READ: Final = 100
@@ -249,7 +249,13 @@ class BlockIndex:
         """Do the work that needs the blocks in order. This is called whenever the last gap has closed."""
 
     def _upgrade(self) -> None:
-        """Bring the rows of a file of `UPGRADED_FORMAT` up to date."""
+        """Bring the rows of a file of the `UPGRADED_FORMATS` up to date."""
+
+    def _read_again(self, first: int, last: int) -> None:
+        """Make one gap of these heights and of all present gaps."""
+        firsts, lasts = zip((first, last), *self._rows("SELECT first, last FROM gaps"), strict=True)
+        self._rows("DELETE FROM gaps")
+        self._rows("INSERT INTO gaps (first, last) VALUES (?, ?)", min(firsts), max(lasts))
 
     def _rows(self, query: str, *values: object) -> list[Any]:
         return self._database().execute(query, values).fetchall()
@@ -277,7 +283,7 @@ class BlockIndex:
             self._open = database, weakref.finalize(self, database.close)
             database.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;")
             found = self._value("PRAGMA user_version")
-            if found == UPGRADED_FORMAT:
+            if found in UPGRADED_FORMATS:
                 with self._transaction():
                     self._upgrade()
                     self._rows(f"PRAGMA user_version = {FORMAT}")

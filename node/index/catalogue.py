@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Protocol, cast
 
 from ...consensus.audit.batch_groups import choose_parts
 from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import Kind
+from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.image_records import Records
 from ...consensus.payloads import Stage
 from ...consensus.statement import BatchHeader, StatementHeader
@@ -61,7 +61,7 @@ class DataSetEntry:
     number: int
     """Its position among the chain's data sets, from 1. It is 0 while older blocks are still to be indexed."""
     id: bytes
-    """The id to fetch: that of the group if there are several parts and it leads to them, else the first part's."""
+    """The id in its link: that of the first part, or that of the group (see `api.views.batch_parts.link_id`)."""
     parts: tuple[PublishedPart, ...]
     title: str | None = None
     model: str | None = None
@@ -216,6 +216,8 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         first = entry.parts[0]
         if len(entry.parts) == 1:
             return entry
+        if self._rows("SELECT 1 FROM versions WHERE stage = ?", first.header.clustering):
+            return replace(entry, id=first.id)
         parts = self._parts(choose_parts(entry.id, self._members(entry.id)))
         if parts and parts[0].id == first.id:
             return replace(entry, parts=parts)
@@ -247,6 +249,11 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         for position, *shown in self._rows("SELECT position, title, model_label FROM data_sets"):
             query = "UPDATE data_sets SET title_text = ?, model_text = ? WHERE position = ?"
             self._rows(query, *map(_searched, shown), position)
+        # The earlier release may have passed over versions that a later one registered.
+        query = "SELECT min(position), max(position) FROM entries WHERE type = ?"
+        ((first, last),) = self._rows(query, StageType.CLUSTERING)
+        if first is not None:
+            self._read_again(place_at(first).height, place_at(last).height)
 
     def _on_complete(self) -> None:
         """List the split batches that are complete now, and number the new data sets."""

@@ -17,7 +17,7 @@ from typing import Final
 
 from ...consensus.base.errors import ConsensusError
 from ...media.files.temporary import temporary_folder
-from ..index.block_index import FORMAT, UPGRADED_FORMAT, IndexIncomplete, position_of
+from ..index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
 from ..index.catalogue import Catalogue
 from ..index.chain_index import ChainReader
 from ..settings.data_dir import DataDir
@@ -70,7 +70,7 @@ def _check_copy(layout: DataDir, report: VerifyReport, progress: Progress) -> No
                 shutil.copyfile(f"{path}{suffix}", f"{copy}{suffix}")
         _complete(rebuilt, chain, report.height, progress)
         try:
-            if _checked_format(copy) not in {FORMAT, UPGRADED_FORMAT}:
+            if _checked_format(copy) not in {FORMAT, *UPGRADED_FORMATS}:
                 report.not_checked.append(f"{path}, which has another format, so the node builds it again")
                 return
             _complete(copy, chain, report.height, progress)

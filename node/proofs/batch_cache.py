@@ -15,6 +15,7 @@ from ...consensus.image_records import Records
 from ...consensus.payloads import ImageBatch
 from ...consensus.statement import BatchHeader, Statement
 from ..index.chain_index import ChainReader, Place
+from ..sized_cache import SizedCache
 from .related_statements import RelatedStatements
 
 KEPT_BYTES: Final = 24 * 2**20
@@ -111,17 +112,14 @@ class BatchCache:
     """A thread-safe LRU cache of decoded batches."""
 
     def __init__(self, kept_bytes: int = KEPT_BYTES) -> None:
-        self._kept_bytes = kept_bytes
-        self._kept: dict[Place, CachedBatch] = {}
-        """The cached batches, least recently used first."""
-        self._lock = Lock()
+        self._kept = SizedCache[Place, CachedBatch](kept_bytes)
 
     def open(self, chain: ChainReader, place: Place) -> CachedBatch | None:
         """Return the decoded batch at `place` (block height and position in the block), and cache it.
 
         Return None if the active chain has no batch there, or if the batch's image records were pruned.
         """
-        tip, kept = chain.tip_hash(), self._cached(place)
+        tip, kept = chain.tip_hash(), self._kept.get(place)
         if kept is not None and kept.tip == tip:
             return kept
         opened = _open(chain, place, tip, kept)
@@ -131,15 +129,8 @@ class BatchCache:
 
     def at_hand(self, chain: ChainReader, place: Place) -> CachedBatch | None:
         """Return the batch at `place` (block height and position) if it is cached for the current tip, else None."""
-        kept = self._cached(place)
+        kept = self._kept.get(place)
         return kept if kept is not None and kept.tip == chain.tip_hash() else None
-
-    def _cached(self, place: Place) -> CachedBatch | None:
-        with self._lock:
-            kept = self._kept.pop(place, None)
-            if kept is not None:
-                self._kept[place] = kept
-            return kept
 
     def keep(self, place: Place, opened: CachedBatch) -> None:
         """Put a batch into the cache, evicting the least recently used batches to stay within the memory limit.
@@ -147,12 +138,7 @@ class BatchCache:
         Call this again after adding results to a cached batch, so that the limit is checked against its new
         size.
         """
-        with self._lock:
-            self._kept.pop(place, None)
-            self._kept[place] = opened
-            held = sum(item.byte_count for item in self._kept.values())
-            while held > self._kept_bytes:
-                held -= self._kept.pop(next(iter(self._kept))).byte_count
+        self._kept.put(place, opened, opened.byte_count)
 
 
 def _open(chain: ChainReader, place: Place, tip: bytes, known: CachedBatch | None) -> CachedBatch | None:

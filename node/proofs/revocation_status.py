@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Final, Protocol, TypeAlias
 
 from ...consensus.audit.batch_image_status import status_in_batch
@@ -90,7 +91,7 @@ class RevocationReader:
         Returns None if the image is not registered, or if its first registration was pruned.
         """
         places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
-        names = names_of(self._chain, self._state) if len(places) > 1 else {}
+        names = self._names if len(places) > 1 else {}
         found = []
         for place in places:
             reasons, batch = self.of_record(place), self._batches[place.place]
@@ -100,6 +101,10 @@ class RevocationReader:
             elif not found:
                 break
         return outcome_of(found) if found else None
+
+    @cached_property
+    def _names(self) -> dict[bytes, str]:
+        return names_of(self._chain, self._state)
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
         """Return whether the image at `place` is verified, withdrawn or disputed as an image of its batch."""

@@ -15,7 +15,6 @@ from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Retract
 from facechain.media.portraits.labels import requested_columns
 from facechain.media.portraits.options import PortraitOptions
-from facechain.node.explorer import data_set
 from support.api import serve, write_objects
 from support.chain import SUBMITTER, make_batch, make_stage, seed
 from support.made_up_portraits import CLUSTERS, SEED, TERMS, record_of, register_portraits
@@ -131,17 +130,13 @@ async def test_withdrawn_part_is_labelled_and_not_offered() -> None:
         assert commands(await served.page(f"/statement/{second.id.hex()}")) == []
 
 
-@pytest.mark.parametrize("sent, joined", [(1, 2), (2, 1)], ids=["part-missing", "too-many-parts"])
-async def test_part_that_is_shown_alone_says_so(
-    sent: int, joined: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(data_set, "PARTS_JOINED_MAX", joined)
+async def test_part_that_is_shown_alone_says_so() -> None:
     async with serve() as served:
-        first, *_ = await register_portraits(served.node, PARTS, FOUR, sent=sent)
+        first, *_ = await register_portraits(served.node, PARTS, FOUR, sent=1)
         page = await served.page(f"/statement/{first.id.hex()}")
         assert "shows only part 1 of the batch's 2" in page
         assert shown(page) == PARTS[0]
-        assert ("That fetches only part 1" in page) is (sent == 1)
+        assert "That fetches only part 1" in page
 
 
 async def test_search_finds_models_by_name() -> None:

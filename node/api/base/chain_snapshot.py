@@ -20,7 +20,7 @@ from ....consensus.block import SealedHeader
 from ....consensus.params import Genesis
 from ....consensus.state import StateView
 from ...chain.active_chain import ChainState
-from ...image_store.operator_hidden import HiddenStatements
+from ...image_store.operator_hidden import HiddenImages, HiddenStatements
 from ...index.block_index import IndexIncomplete
 from ...index.catalogue import Catalogue
 from ...index.chain_index import ChainReader
@@ -29,7 +29,7 @@ from ...index.perceptual_index import HashIndex
 from ...index.watermark_index import WatermarkIndex
 from ...proofs.batch_cache import BatchCache
 from ...proofs.file_serving_status import FileStates
-from ...proofs.repeated_images import RepeatedImages
+from ...proofs.left_out_images import KEPT_BYTES, LeftOutReader, PartImagesCache
 from ...proofs.revocation_status import RevocationReader
 from .batched_store_reads import GroupedReads
 from .error_responses import try_again
@@ -130,12 +130,13 @@ class ChainSnapshot:
     commitments: WatermarkIndex = field(default_factory=WatermarkIndex)
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
-    repeated: RepeatedImages = field(default_factory=RepeatedImages)
+    part_images: PartImagesCache = field(default_factory=lambda: PartImagesCache(KEPT_BYTES))
     catalogue: Catalogue = field(default_factory=Catalogue)
     proposals: TipCache = field(default_factory=TipCache)
     hidden_text: HiddenTextIndex = field(default_factory=HiddenTextIndex)
     hidden_ids: frozenset[bytes] = frozenset()
     """The ids of the statements that the operator has hidden."""
+    hidden_files: HiddenImages = field(default_factory=HiddenImages)
     is_quick: bool = False
     """Whether queries on this snapshot must be fast, reading only a few database rows.
 
@@ -165,6 +166,16 @@ class ChainSnapshot:
     def revocations(self) -> RevocationReader:
         """Return a new reader of revocation statuses, whose reasons and stages may be shown."""
         return RevocationReader(self.chain, self.state, self.text)
+
+    def left_out(self) -> LeftOutReader:
+        """Return a new reader of the images that this node leaves out of a batch."""
+        return LeftOutReader(
+            self.chain,
+            batches=self.batches,
+            files=self.files,
+            cache=self.part_images,
+            hidden_ids=self.hidden_ids,
+        )
 
     @property
     def height(self) -> int:
@@ -196,15 +207,21 @@ class ChainSnapshot:
 class SnapshotReader:
     """Runs the API's chain reads and other blocking work in thread pools. Each `Lane` has its own."""
 
-    def __init__(self, chain: ChainState, hidden: HiddenStatements | None = None) -> None:
+    def __init__(
+        self,
+        chain: ChainState,
+        hidden: HiddenStatements | None = None,
+        hidden_files: HiddenImages | None = None,
+    ) -> None:
         self._chain = chain
         self.hidden = hidden or HiddenStatements()
+        self._hidden_files = hidden_files or HiddenImages()
         self._hidden_text = HiddenTextIndex()
         self._counts = CountsCache()
         self.batches = BatchCache()
         self._hashes = HashIndex()
         self._files = FileStates()
-        self._repeated = RepeatedImages()
+        self._part_images = PartImagesCache(KEPT_BYTES)
         self.catalogue = chain.catalogue
         self._proposals = TipCache()
         self.running = 0
@@ -305,11 +322,12 @@ class SnapshotReader:
                 commitments=self.catalogue,
                 hashes=self._hashes,
                 files=self._files,
-                repeated=self._repeated,
+                part_images=self._part_images,
                 catalogue=self.catalogue,
                 proposals=self._proposals,
                 hidden_text=self._hidden_text,
                 hidden_ids=self.hidden.ids(),
+                hidden_files=self._hidden_files,
                 is_quick=is_quick,
             )
 

@@ -14,13 +14,11 @@ from itertools import groupby, islice
 from threading import Lock
 from typing import Final
 
-from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch, verify_batch
+from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
 from ....consensus.audit.combine_registrations import Result, result_of
-from ....consensus.audit.judgement import TrustAnchors
-from ....consensus.block import EMPTY_BODY
 from ....consensus.enums_and_permissions import StageType
 from ....consensus.statement import BatchHeader
-from ....consensus.withhold_or_erase_requests import FileState, Publication
+from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.chain_labels import ChainLabels
 from ....media.dataset.fetched_texts import FolderWriter, image_file_name
 from ....media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
@@ -35,8 +33,9 @@ from ...image_store.label_status import why_not_kept
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem
 from ..base.image_file_storage import ImageFileStore
-from ..views.batch_listings import withdrawals_view
-from ..views.batch_proof import batch_evidence, linked_parts
+from ..views.batch_parts import linked_parts
+from ..views.batch_proof import BatchProof, has_statements_after
+from ..views.batch_summary import BatchSummary, SummaryReader
 from .folder_archive import FolderArchive
 from .server_config_and_context import ApiContext
 
@@ -68,6 +67,7 @@ class BatchContents:
     """What a download holds, as of one snapshot of the chain."""
 
     batch: RegisteredBatch
+    proof: bytes
     objects: ImageFileStore
     left_out: frozenset[bytes]
     """The hashes of the files that this node does not hand out."""
@@ -98,7 +98,7 @@ class BatchContents:
             return
         archive = ZipStream(self.batch.provenance.block_time_ms)
         files = ((image, self._stored(image)) for image in self._images())
-        yield from self.folder.entries(archive, files, proof=self.batch.evidence.encode(), link=link)
+        yield from self.folder.entries(archive, files, proof=self.proof, link=link)
         yield END_OF_IMAGES
         yield from archive.finish()
 
@@ -114,7 +114,7 @@ class BatchContents:
         yield archive.add_deflated(METADATA_FILE, table)
         if labels is not None and self.labels_file is not None:
             yield archive.add(PUBLISHED_LABELS_FILE, self.labels_file)
-        yield archive.add(PROOF_FILE, self.batch.evidence.encode())
+        yield archive.add(PROOF_FILE, self.proof)
         for name, data in writer.descriptions().items():
             yield archive.add(name, data)
         yield from archive.finish()
@@ -124,29 +124,24 @@ class BatchContents:
         parts, header = [part.id for part in self.batch.parts], self.batch.provenance.header
         if hides_card(snapshot, parts, header):
             raise _changed()
+        revocations = snapshot.revocations()
         for part in self.batch.parts:
-            reasons = snapshot.revocations().of_batch(part.id, part.provenance.header, measurements=False)
+            reasons = revocations.of_batch(part.id, part.provenance.header, measurements=False)
             if result_of(reasons) is Result.WITHDRAWN and _remaining_files(part):
                 raise _changed()
         if self.folder is not None and not self.folder.is_still_served(snapshot, each_file=each_image):
             raise _changed()
         if not each_image:
             return
-        has_news = _has_statements_after(snapshot, *self.tip)
         if self.labels_file is not None and not serves_labels(snapshot, parts, header):
             raise _changed()
-        for part in self.batch.parts:
-            sent = set(_remaining_files(part)) - self.left_out
-            if hidden_by_operator(context, sent):
+        sent = {digest for part in self.batch.parts for digest in _remaining_files(part)} - self.left_out
+        if hidden_by_operator(context, sent):
+            raise _changed()
+        if has_statements_after(snapshot, *self.tip):
+            if not all(map(snapshot.chain.place_of, parts)):
                 raise _changed()
-            if not (sent and has_news):
-                continue
-            if not (part.withdrawn | part.erased).issuperset(
-                withdrawals_view(snapshot, part.id)["withdrawn"]
-            ):
-                raise _changed()
-            states = (snapshot.files.state(snapshot.chain, digest) for digest in sent)
-            if any(state is not FileState.PUBLISHED for state in states):
+            if _withheld(self.batch, SummaryReader(snapshot, None).of(parts)) - self.left_out:
                 raise _changed()
 
     def _labels(self) -> PublishedLabels | None:
@@ -201,16 +196,24 @@ async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
     """
-    (batch, withheld, has_labels), tip = await context.reader.view(
+    (proof, withheld, has_labels), tip = await context.reader.view(
         lambda snapshot: (_read(snapshot, context, batch_id), (snapshot.height, snapshot.tip.hash))
     )
     found = await context.reader.transfer(
-        lambda: _find_files(context, batch, withheld, has_labels=has_labels, tip=tip)
+        lambda: _find_files(context, proof, withheld, has_labels=has_labels, tip=tip)
     )
     folder = await context.reader.view(
         lambda snapshot: FolderArchive.read(snapshot, found.objects, found.batch)
     )
     return replace(found, folder=folder)
+
+
+def proven_batch(
+    snapshot: ChainSnapshot, context: ApiContext, parts: Sequence[bytes]
+) -> tuple[BatchSummary, BatchProof]:
+    """Return the summary and the proof of the batch with these parts. Raises `ApiProblem` 404 if it was pruned."""
+    summary = SummaryReader(snapshot, context.objects).of(parts)
+    return summary, context.batch_proofs.of(snapshot, context.proofs, summary)
 
 
 def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
@@ -234,18 +237,17 @@ def serves_labels(snapshot: ChainSnapshot, parts: Sequence[bytes], header: Batch
 
 def _read(
     snapshot: ChainSnapshot, context: ApiContext, batch_id: bytes
-) -> tuple[RegisteredBatch, set[bytes], bool]:
-    """Return a batch, the files that the chain withholds, and whether its published labels may be served."""
+) -> tuple[BatchProof, set[bytes], bool]:
+    """Return a batch's proof, the further files that are left out, and whether its published labels may be served."""
     chain, parts = snapshot.chain, linked_parts(snapshot, batch_id)
     for place in filter(None, map(chain.place_of, parts)):
         if (publication := snapshot.files.publication_at(chain, place)) is not Publication.PUBLISHED:
             raise ApiProblem(
                 404, "not-published", f"the batch is {publication}, so nodes do not hand out its images"
             )
-    evidence = batch_evidence(snapshot, context.proofs, batch_id)
-    batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
-    digests = [digest for part in batch.parts for digest in _remaining_files(part)]
-    if not digests:
+    summary, proof = proven_batch(snapshot, context, parts)
+    batch = proof.batch
+    if summary.removed == summary.registered:
         code = "erased" if any(part.erased for part in batch.parts) else "withdrawn"
         raise ApiProblem(410, code, "all images of the batch were withdrawn or erased")
     header = batch.provenance.header
@@ -253,14 +255,13 @@ def _read(
         raise ApiProblem(
             404, Refusal.HIDDEN, "this node does not show the batch or its text; ask another node"
         )
-    withheld = {item for item in digests if snapshot.files.state(chain, item) is not FileState.PUBLISHED}
-    return batch, withheld, serves_labels(snapshot, parts, header)
+    return proof, _withheld(batch, summary), serves_labels(snapshot, parts, header)
 
 
 def _find_files(
     context: ApiContext,
-    batch: RegisteredBatch,
-    withheld: set[bytes],
+    proof: BatchProof,
+    left_out: set[bytes],
     *,
     has_labels: bool,
     tip: tuple[int, bytes],
@@ -268,12 +269,10 @@ def _find_files(
     objects = context.objects
     if objects is None:
         raise _unavailable("this node stores no images")
-    left_out, count = set(withheld), 0
+    batch, count = proof.batch, 0
     lacking: dict[bytes, BatchPart] = {}
     for part in batch.parts:
-        digests = _remaining_files(part)
-        left_out |= hidden_by_operator(context, digests)
-        served = set(digests) - left_out
+        served = set(_remaining_files(part)) - left_out
         count += len(served)
         lacking |= {item: part for item in served - objects.files.among(served) if not objects.holds(item)}
     if not count:
@@ -287,6 +286,7 @@ def _find_files(
     recorded: RecordedFile | None = ChainLabels(batch).published if has_labels else None
     return BatchContents(
         batch=batch,
+        proof=proof.data,
         objects=objects,
         left_out=frozenset(left_out),
         lacking=frozenset(lacking),
@@ -295,12 +295,13 @@ def _find_files(
     )
 
 
-def _has_statements_after(snapshot: ChainSnapshot, height: int, block_hash: bytes) -> bool:
-    """Return False if the chain has only grown by empty blocks since it ended with this block."""
-    if snapshot.chain.block_hash(height) != block_hash:
-        return True
-    later, empty = range(height + 1, snapshot.height + 1), EMPTY_BODY.root()
-    return any(snapshot.header_at(at).header.body_root != empty for at in later)
+def _withheld(batch: RegisteredBatch, summary: BatchSummary) -> set[bytes]:
+    """Return the hashes of the files that a summary leaves out, although the batch's proof does not list them."""
+    return {
+        part.records[index].file_hash
+        for part, now in zip(batch.parts, summary.parts, strict=True)
+        for index in now.absent() - part.withdrawn - part.erased
+    }
 
 
 def _remaining_files(part: BatchPart) -> list[bytes]:

@@ -20,8 +20,8 @@ from ...image_store.s3_bucket import StorageUnavailable
 from ..base.error_responses import ApiProblem, try_again
 from ..base.lanes import Lane, in_lane
 from ..base.parameters import path_hash
-from ..views.batch_proof import batch_evidence
-from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents
+from ..views.batch_parts import linked_parts
+from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents, proven_batch
 from .cors import set_sharing_headers
 from .data_set_handlers import link_to
 from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
@@ -81,7 +81,7 @@ async def get_batch_proof(request: web.Request) -> web.StreamResponse:
     context, batch = context_of(request), path_hash(request, "id")
     with _running(context, PROOF_FILE):
         data = await context.reader.view(
-            lambda snapshot: batch_evidence(snapshot, context.proofs, batch).encode()
+            lambda snapshot: proven_batch(snapshot, context, linked_parts(snapshot, batch))[1].data
         )
         return await _send(request, iter((data,)), PROOF_FILE, "application/octet-stream")
 

@@ -9,6 +9,8 @@ from typing import Final
 
 from aiohttp import web
 
+from ....consensus.payloads import ImageBatch
+from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import bad_request
 from ..base.image_not_found_response import search_of
 from ..base.limits import (
@@ -26,10 +28,13 @@ from ..views.batch_listings import (
     bulk_lookup_view,
     clusters_view,
     stages_view,
+    waiting_withdrawals_view,
     withdrawals_view,
 )
 from ..views.batch_parts import parts_view
+from ..views.batch_versions import versions_view
 from ..views.decryption_key_grants import grants_view
+from ..views.shared_images import losses_view
 from .server_config_and_context import context_of, json_view
 
 CLUSTER_MAX: Final = 65_534
@@ -81,7 +86,32 @@ async def get_batch_parts(request: web.Request) -> web.Response:
 async def get_batch_withdrawals(request: web.Request) -> web.Response:
     """Handle `GET /v1/batches/{id}/withdrawals`: list a batch's withdrawn and erased images."""
     batch = path_hash(request, "id")
-    return await json_view(request, lambda snapshot: withdrawals_view(snapshot, batch))
+    waiting = context_of(request).node.pool.get_by_id(batch)
+
+    def compute(snapshot: ChainSnapshot) -> object:
+        if waiting is None or waiting.header.batch is None or snapshot.chain.place_of(batch) is not None:
+            return withdrawals_view(snapshot, batch)
+        return waiting_withdrawals_view(snapshot, batch, ImageBatch.decode(waiting.payload).records)
+
+    return await json_view(request, compute)
+
+
+async def get_batch_versions(request: web.Request) -> web.Response:
+    """Handle `GET /v1/batches/{id}/versions`: list the batches that a batch replaces, and those that replace it."""
+    batch = path_hash(request, "id")
+    return await json_view(request, lambda snapshot: versions_view(snapshot, batch))
+
+
+async def get_batch_losses(request: web.Request) -> web.Response:
+    """Handle `GET /v1/batches/{id}/losses`: say what withdrawing or erasing a part would take from other batches."""
+    part, action = path_hash(request, "id"), request.query.get("action", "withdraw")
+    if action not in {"withdraw", "erase"}:
+        raise bad_request("action", expected="withdraw or erase", got=action[:80])
+    record, pool = optional_uint(request, "record", maximum=2**32 - 1), list(context_of(request).node.pool)
+    return await json_view(
+        request,
+        lambda snapshot: losses_view(snapshot, part, pool, record=record, is_erasure=action == "erase"),
+    )
 
 
 async def get_batch_grants(request: web.Request) -> web.Response:

@@ -45,6 +45,7 @@ from ..base.marking_interface import MarkingPort
 from ..base.node_interface import NodePort, Registrar
 from ..base.sign_detection_results import ResultSigner
 from ..base.upload_decoding_queue import UploadDecoder
+from ..views.batch_proof import BatchProofs
 from ..views.statements import MempoolStatus
 from .metrics import Metrics
 
@@ -179,6 +180,7 @@ class ApiContext:
     """
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
+    batch_proofs: BatchProofs = field(default_factory=BatchProofs)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)
     stale_votes: StaleStatements = field(default_factory=lambda: StaleStatements(Kind.CHECKPOINT))

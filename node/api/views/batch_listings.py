@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from ....consensus.audit.combine_registrations import result_of
+from ....consensus.audit.combine_registrations import Result, result_of
 from ....consensus.audit.not_found_reliability import Search
 from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
@@ -110,7 +110,7 @@ def batch_images_view(
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
-    place, opened = _open(snapshot, batch)
+    place, opened = open_batch(snapshot, batch)
     numbers = [
         number
         for number, own_cluster in enumerate(_clusters(opened.records))
@@ -148,7 +148,7 @@ def clusters_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
-    _, opened = _open(snapshot, batch)
+    _, opened = open_batch(snapshot, batch)
     clusters = list(_clusters(opened.records))
     return {
         "batch": batch.hex(),
@@ -165,7 +165,7 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
-    place, opened = _open(snapshot, batch)
+    place, opened = open_batch(snapshot, batch)
     chain, records = snapshot.chain, opened.records
     named = chain.erasures_of(batch)
     withdrawn = RevocationReader(chain, snapshot.state).withdrawn_images(place, records.pixel_hashes())
@@ -175,6 +175,20 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
         if index in named or None in named or snapshot.files.state(chain, digest) is FileState.ERASED
     )
     return {"batch": batch.hex(), "withdrawn": list(withdrawn), "erased": list(erased)}
+
+
+def waiting_withdrawals_view(snapshot: ChainSnapshot, batch: bytes, records: Records) -> JsonObject:
+    """Return the same for a batch in the mempool, whose images only earlier batches can have removed."""
+    revocations, withdrawn, erased = RevocationReader(snapshot.chain, snapshot.state), [], []
+    for index, pixel_hash in enumerate(records.pixel_hashes()):
+        if not snapshot.chain.claims_of_pixels(pixel_hash, limit=1):
+            continue
+        outcome = revocations.of_pixels(pixel_hash)
+        if outcome is not None and outcome.result is Result.WITHDRAWN:
+            withdrawn.append(index)
+        if snapshot.files.state(snapshot.chain, records[index].file_hash) is FileState.ERASED:
+            erased.append(index)
+    return {"batch": batch.hex(), "withdrawn": withdrawn, "erased": erased}
 
 
 def _clusters(records: Records) -> Iterator[int]:
@@ -189,7 +203,7 @@ def _clusters(records: Records) -> Iterator[int]:
     return (high << 8 | low for high, low in pairs)
 
 
-def _open(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
+def open_batch(snapshot: ChainSnapshot, batch: bytes) -> tuple[Place, CachedBatch]:
     """Return a batch's position on the chain and its decoded records, or raise `ApiProblem` 404."""
     entry, place = snapshot.state.stage(batch), snapshot.chain.place_of(batch)
     if entry is None or place is None or entry.kind is not Kind.IMAGE_BATCH:

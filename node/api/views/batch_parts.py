@@ -1,8 +1,14 @@
-"""Lists the parts of a batch that was split over several statements."""
+"""Finds the parts of a batch that was split over several statements, and the id and title that they share."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from ....consensus.audit.batch_groups import choose_parts
+from ....consensus.audit.batch_versions import version_key
+from ....consensus.enums_and_permissions import Kind
+from ....consensus.payloads import Stage
+from ....consensus.statement import BatchHeader
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import batch_not_found
 from .blocks import JsonObject
@@ -22,6 +28,43 @@ def group_parts(snapshot: ChainSnapshot, batch: bytes) -> tuple[bytes, ...]:
     if header.part_count == 1:
         return (batch,)
     return choose_parts(header.group, snapshot.catalogue.members(snapshot.chain, header.group), batch)
+
+
+def linked_parts(snapshot: ChainSnapshot, batch: bytes) -> tuple[bytes, ...]:
+    """Return the parts that a link to this id means: the whole batch, or one part if the others are not mined.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found`.
+    """
+    if parts := group_parts(snapshot, batch):
+        return parts
+    place = snapshot.chain.place_of(batch)
+    if place is None or snapshot.chain.header_at(place)[1].batch is None:
+        raise batch_not_found(batch)
+    return (batch,)
+
+
+def link_id(snapshot: ChainSnapshot, parts: tuple[bytes, ...], header: BatchHeader) -> bytes:
+    """Return the id in a batch's link.
+
+    Several parts go by their group's id, unless they are a version or that id leads to an earlier registration.
+    """
+    if len(parts) == 1 or version_key(stage_details(snapshot, header)):
+        return parts[0]
+    return header.group if group_parts(snapshot, header.group) == parts else parts[0]
+
+
+def stage_details(snapshot: ChainSnapshot, header: BatchHeader) -> tuple[tuple[str, str], ...]:
+    """Return the details of a batch's clustering stage as they were signed. Their text may be hidden."""
+    stored = snapshot.chain.statement(header.clustering)
+    return (
+        () if stored is None or stored[1].kind is not Kind.STAGE else Stage.decode(stored[1].payload).details
+    )
+
+
+def batch_title(snapshot: ChainSnapshot, header: BatchHeader, parts: Iterable[bytes]) -> str | None:
+    """Return the title that is shown for these parts of a batch. `header` is that of the first."""
+    return snapshot.text.title(snapshot.catalogue.title(snapshot, header), header, parts)
 
 
 def parts_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:

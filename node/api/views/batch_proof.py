@@ -2,36 +2,89 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
 
-from ....consensus.audit.batch_evidence import BatchEvidence, PartEvidence
+from ....consensus.audit.batch_evidence import BatchEvidence, PartEvidence, RegisteredBatch, verify_batch
+from ....consensus.audit.judgement import TrustAnchors
 from ....consensus.audit.proof_file_format import Evidence
+from ....consensus.block import EMPTY_BODY
 from ....consensus.payloads import ImageBatch
 from ...index.chain_index import RecordPlace
 from ...proofs.errors import EvidenceUnavailable
 from ...proofs.proof_file_builder import ProofFiles
+from ...sized_cache import SizedCache
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, batch_not_found, not_found
+from ..base.error_responses import ApiProblem, not_found
 from .batch_listings import withdrawals_view
-from .batch_parts import group_parts
+from .batch_summary import BatchSummary
+
+PROOFS_KEPT_BYTES: Final = 160 * 2**20
+"""Memory for recent proofs. It is enough for a batch of a million images."""
+_DECODED_PART_BYTES: Final = 50_000
 
 
-def linked_parts(snapshot: ChainSnapshot, batch: bytes) -> tuple[bytes, ...]:
-    """Return the parts that a link to this id means: the whole batch, or one part if the others are not mined.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchProof:
+    """A batch's proof file, and the batch as that file shows it."""
 
-    Raises:
-        ApiProblem: 404 `statement-not-found`.
-    """
-    if parts := group_parts(snapshot, batch):
-        return parts
-    place = snapshot.chain.place_of(batch)
-    if place is None or snapshot.chain.header_at(place)[1].batch is None:
-        raise batch_not_found(batch)
-    return (batch,)
+    data: bytes
+    batch: RegisteredBatch
+    basis: object
+    """The checkpoint and the removed images when it was made."""
+    tip: tuple[int, bytes]
+    """The height and the hash of the newest block at which it was known to be current."""
 
 
-def batch_evidence(snapshot: ChainSnapshot, proofs: ProofFiles, batch: bytes) -> BatchEvidence:
-    """Return the evidence for `linked_parts`. It leads to a checkpoint if one covers all parts, or else to the tip.
+class BatchProofs:
+    """Keeps the proofs of recently downloaded batches, which take a signature check for each part. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._kept = SizedCache[tuple[bytes, ...], BatchProof](PROOFS_KEPT_BYTES)
+
+    def of(self, snapshot: ChainSnapshot, proofs: ProofFiles, summary: BatchSummary) -> BatchProof:
+        """Return the proof of a batch, with the errors of `batch_evidence`.
+
+        One that leads to a checkpoint is kept until the next checkpoint, or until an image is removed. One that leads
+        to the tip is kept while only empty blocks follow.
+        """
+        parts, tip = tuple(part.id for part in summary.parts), (snapshot.height, snapshot.tip.hash)
+        removed = [
+            (part.images.result, part.images.left_out, snapshot.chain.erasures_of(part.id))
+            for part in summary.parts
+        ]
+        basis, found = (snapshot.state.checkpoint(), removed), self._kept.get(parts)
+        if found is None or found.basis != basis or _is_outdated(snapshot, found):
+            evidence = batch_evidence(snapshot, proofs, parts)
+            batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
+            found = BatchProof(data=evidence.encode(), batch=batch, basis=basis, tip=tip)
+        self._kept.put(parts, replace(found, tip=tip), 2 * len(found.data) + _DECODED_PART_BYTES * len(parts))
+        return found
+
+
+def _is_outdated(snapshot: ChainSnapshot, proof: BatchProof) -> bool:
+    if proof.batch.evidence.is_final:
+        return False
+    checkpoint, height = (
+        snapshot.state.checkpoint(),
+        max(part.provenance.height for part in proof.batch.parts),
+    )
+    if checkpoint is not None and checkpoint[0] >= height:  # the prover of checkpoints may have been busy
+        return True
+    return has_statements_after(snapshot, *proof.tip)
+
+
+def has_statements_after(snapshot: ChainSnapshot, height: int, block_hash: bytes) -> bool:
+    """Return False if the chain has only grown by empty blocks since it ended with this block."""
+    if snapshot.chain.block_hash(height) != block_hash:
+        return True
+    later, empty = range(height + 1, snapshot.height + 1), EMPTY_BODY.root()
+    return any(snapshot.header_at(at).header.body_root != empty for at in later)
+
+
+def batch_evidence(snapshot: ChainSnapshot, proofs: ProofFiles, ids: Sequence[bytes]) -> BatchEvidence:
+    """Return the evidence for a batch's parts. It leads to a checkpoint if one covers all parts, or else to the tip.
 
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
@@ -41,13 +94,13 @@ def batch_evidence(snapshot: ChainSnapshot, proofs: ProofFiles, batch: bytes) ->
         try:
             return Evidence.decode(proofs.prove(snapshot.chain, place, linked=linked))
         except EvidenceUnavailable as error:
-            raise _pruned(batch) from error
+            raise _pruned(ids[0]) from error
 
     parts = {}
-    for part in linked_parts(snapshot, batch):
+    for part in ids:
         gone, stored = withdrawals_view(snapshot, part), snapshot.chain.statement(part)
         if stored is None:
-            raise _pruned(batch)
+            raise _pruned(part)
         first, payload = (
             RecordPlace(stored[0].height, stored[0].index, 0),
             ImageBatch.decode(stored[1].payload),

@@ -6,37 +6,31 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import islice
-from statistics import fmean
 from typing import Final
 
+from ....consensus.audit.batch_versions import version_key, version_number
 from ....consensus.audit.combine_registrations import Result
-from ....consensus.audit.model_terms import DECLARED_ORIGIN, image_terms, model_terms
+from ....consensus.audit.model_terms import image_terms, model_terms
 from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import Stage
 from ....consensus.statement import BatchHeader
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.dataset.built_in_models import facts_of
 from ...image_store.label_status import is_any_withdrawn
-from ...image_store.s3_bucket import StorageUnavailable
 from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ...index.block_index import IndexIncomplete
 from ...index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
-from ...index.chain_index import RecordPlace
 from ...proofs.key_names import names_of
-from ...proofs.related_statements import RelatedStatements
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot, TipCache
 from ..base.image_file_storage import ImageFileStore
+from .batch_parts import stage_details
+from .batch_summary import SummaryReader
+from .batch_versions import VersionReader
 from .blocks import JsonObject
 
 IDS_FOUND_MAX: Final = 8
 FEATURED_TRIED_MAX: Final = 200
 """Number of the newest data sets among which those for the first page are chosen."""
-PARTS_SAMPLED_MAX: Final = 8
-"""Most parts of a data set whose files are measured. The others are estimated from their numbers of pixels."""
-BYTES_READ_MAX: Final = 128 << 10
-"""A file from a peer is read to measure it. After this many bytes, no further file of a part is."""
 
 _DIGITS: Final = 2 * HASH_BYTES
 
@@ -96,11 +90,6 @@ def find_data_sets(snapshot: ChainSnapshot, names: Mapping[bytes, str], query: D
     )
 
 
-def batch_title(snapshot: ChainSnapshot, header: BatchHeader, parts: Iterable[bytes]) -> str | None:
-    """Return the title that is shown for these parts of a batch. `header` is that of the first."""
-    return snapshot.text.title(snapshot.catalogue.title(snapshot, header), header, parts)
-
-
 def batch_ids(snapshot: ChainSnapshot, prefix: str) -> list[bytes]:
     """Return the ids of the chain's batches, parts and complete groups that start with these lower-case digits.
 
@@ -134,13 +123,16 @@ class DataSetReader:
     """Describes data sets in one snapshot of the chain."""
 
     def __init__(self, snapshot: ChainSnapshot, objects: ImageFileStore | None) -> None:
-        self._snapshot, self._objects = snapshot, objects
+        self._snapshot, self._summaries = snapshot, SummaryReader(snapshot, objects)
+        self._versions = VersionReader(snapshot, self._summaries)
         self._revocations = snapshot.revocations()
 
     def view(self, entry: DataSetEntry, names: Mapping[bytes, str]) -> JsonObject:
         """Return the JSON for one data set. `names` has the names of keys."""
         first, chain = entry.parts[0], self._snapshot.chain
         heights = {part.height for part in entry.parts}
+        summary = self._summaries.of(part.id for part in entry.parts)
+        details = stage_details(self._snapshot, first.header)
         return {
             "id": entry.id.hex(),
             "short_id": self._short_id(entry.id),
@@ -150,10 +142,15 @@ class DataSetReader:
             "author_name": names.get(first.author),
             "model": entry.model,
             "terms": self.terms(first.header),
-            "images": sum(part.header.record_count for part in entry.parts),
+            "images": summary.registered,
             **common_size(part.header for part in entry.parts),
-            "download_bytes": self.download_bytes(entry.parts),
-            **self._status(entry.parts),
+            "download_bytes": self._summaries.files(summary).size_bytes,
+            "result": summary.result.value,
+            "removed_images": summary.removed,
+            "available_images": summary.available,
+            "left_out": dict(summary.left_out),
+            "version": version_number(details) if version_key(details) else None,
+            "replaced_by": self._replaced_by(first),
             "pruned": any(chain.reader.get(Table.PRUNED, chain.block_hash(at) or b"") for at in heights),
             "height": max(heights),
             "time_ms": self._snapshot.header_at(max(heights)).header.time_ms,
@@ -165,8 +162,8 @@ class DataSetReader:
         # This reads no block, so that it is cheap to pass over a thief's flood of batches.
         if all(text.hides(part) or is_any_withdrawn(self._snapshot.chain, (part,)) for part in ids):
             return False
-        status, images = self._status(entry.parts), sum(part.header.record_count for part in entry.parts)
-        return bool(status["result"] == Result.VERIFIED.value and status["removed_images"] < images)
+        summary = self._summaries.of(ids)
+        return summary.result is Result.VERIFIED and summary.removed < summary.registered
 
     def _short_id(self, batch: bytes) -> str:
         starts = (batch.hex()[:digits] for digits in range(PREFIX_DIGITS_MIN, _DIGITS, 4))
@@ -174,39 +171,11 @@ class DataSetReader:
             return next((item for item in starts if batch_ids(self._snapshot, item) == [batch]), batch.hex())
         return batch.hex()
 
-    def _status(self, parts: Sequence[PublishedPart]) -> JsonObject:
-        """As in `fetch`, a batch is withdrawn only if all its images are."""
-        results, removed = set(), 0
-        for part in parts:
-            result, count = self._revocations.result_of_batch(part.id, part.header), part.header.record_count
-            withdrawn, gone = (count, count) if result is Result.WITHDRAWN else self._count_removed(part)
-            results.add(Result.WITHDRAWN if withdrawn == count else result)
-            removed += gone
-        overall = next(
-            item for item in (Result.DISPUTED, Result.VERIFIED, Result.WITHDRAWN) if item in results
-        )
-        return {"result": overall.value, "removed_images": removed}
-
-    def _count_removed(self, part: PublishedPart) -> tuple[int, int]:
-        """Return how many images of a part are withdrawn, and how many are withdrawn or erased.
-
-        The rule is that of `RevocationReader.in_list`. An image that was not registered before has its own status.
-        """
-        snapshot, chain, count = self._snapshot, self._snapshot.chain, part.header.record_count
-        withdrawn, erased = (
-            set(RelatedStatements(chain).withdrawals(part.id)),
-            set(chain.erasures_of(part.id)),
-        )
-        place = chain.place_of(part.id)
-        repeated = () if place is None else snapshot.repeated.of(chain, snapshot.batches, place)
-        if place is not None and repeated and (opened := snapshot.batches.open(chain, place)) is not None:
-            for index in repeated:
-                record, at = opened.records[index], RecordPlace(place.height, place.index, index)
-                if self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN:
-                    withdrawn.add(index)
-                elif snapshot.files.state(chain, record.file_hash) is FileState.ERASED:
-                    erased.add(index)
-        return _count_named(withdrawn, count), _count_named(withdrawn | erased, count)
+    def _replaced_by(self, first: PublishedPart) -> str | None:
+        with suppress(IndexIncomplete):
+            if later := self._versions.shown(self._versions.later(first.id, first.author)):
+                return str(later[-1]["id"])
+        return None
 
     def terms(self, header: BatchHeader) -> str | None:
         """Return the terms of use of a batch's images, or None if its registration leaves them open."""
@@ -223,42 +192,3 @@ class DataSetReader:
         return next(
             (fact.stage for fact in self._revocations.sources_of(header) if fact.id == header.model), None
         )
-
-    def download_bytes(self, parts: Sequence[PublishedPart]) -> int | None:
-        """Estimate the size of all image files, which the chain does not record. None if nothing indicates it."""
-        size, pixels = 0.0, 0
-        for part in parts[:: -(-len(parts) // PARTS_SAMPLED_MAX)]:
-            if file_bytes := self._file_bytes(part):
-                size, pixels = size + file_bytes * part.header.record_count, pixels + _pixels(part)
-        return round(size * sum(map(_pixels, parts)) / pixels) if pixels else None
-
-    def _file_bytes(self, part: PublishedPart) -> float | None:
-        """Return the mean size of the sampled files that are stored, or else the usual one of a built-in generator."""
-        if self._objects is not None and (sizes := _stored_sizes(self._objects, part.sample)):
-            return fmean(sizes)
-        model, generation = self._model(part.header), self.generation_details(part.header)
-        if model is None or not generation or DECLARED_ORIGIN in generation.items():
-            return None
-        facts = facts_of(model.artifact)
-        return None if facts is None else facts.file_bytes
-
-
-def _count_named(positions: set[int | None], count: int) -> int:
-    """Count the images of a part with these positions, among which None stands for all."""
-    return count if None in positions else sum(index is not None and index < count for index in positions)
-
-
-def _stored_sizes(objects: ImageFileStore, digests: Iterable[bytes]) -> list[int]:
-    sizes: list[int] = []
-    for digest in digests:
-        size = objects.files.size_of(digest)
-        if size is None and sum(sizes) < BYTES_READ_MAX and objects.holds(digest):
-            with suppress(StorageUnavailable):
-                size = len(objects.get(digest) or b"")
-        if size:
-            sizes.append(size)
-    return sizes
-
-
-def _pixels(part: PublishedPart) -> int:
-    return part.header.record_count * part.header.width * part.header.height

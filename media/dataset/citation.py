@@ -1,0 +1,35 @@
+"""Writes the BibTeX entry of a batch, for its page and for `citeAs` in its Croissant file.
+
+The entry is a part of the texts of a fetched folder, so a change to it needs a new writer (see `fetched_texts`).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import quote
+
+_KEY_DIGITS: Final = 12
+_LATEX: Final = str.maketrans(
+    {
+        **{sign: f"\\{sign}" for sign in "#$%&_"},
+        "\\": r"\textbackslash{}",
+        # BibTeX counts a brace even after a backslash.
+        "{": r"\textbraceleft{}",
+        "}": r"\textbraceright{}",
+        "~": r"\textasciitilde{}",
+        "^": r"\textasciicircum{}",
+    }
+)
+
+
+def bibtex(*, batch: bytes, title: str, author: str, year: int, version: int, url: str) -> str:
+    """Return the entry. The title and the author are plain text, and stay text in LaTeX."""
+    fields = {
+        "author": f"{{{author.translate(_LATEX)}}}",
+        "title": f"{{{title.translate(_LATEX)}}}",
+        "year": str(year),
+        "note": f"Data set, version {version}",
+        "url": quote(url, safe=":/?=[]%+", errors="replace"),
+    }
+    body = ",\n".join(f"  {name} = {{{value}}}" for name, value in fields.items())
+    return f"@misc{{facechain-{batch.hex()[:_KEY_DIGITS]},\n{body}\n}}"

@@ -1,0 +1,113 @@
+"""Says what an author's other batches would lose if a part, or one of its images, were withdrawn or erased.
+
+The oldest registration of an image withdraws it for all batches. Any registration by the key that registered a file first
+erases it for all. Batches in the mempool count too, since an author may withdraw a version just after sending the next.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from ....consensus.audit.batch_versions import predecessor_in, version_key
+from ....consensus.audit.combine_registrations import Result, result_of
+from ....consensus.enums_and_permissions import Kind
+from ....consensus.image_records import Record
+from ....consensus.payloads import ImageBatch, Stage
+from ....consensus.statement import Statement
+from ....consensus.withhold_or_erase_requests import FileState
+from ....media.dataset.title import title_in
+from ...index.chain_index import Place, RecordPlace
+from ...proofs.file_serving_status import CLAIMS_MAX
+from ...proofs.key_successors import with_successors
+from ...proofs.left_out_images import LeftOut
+from ..base.chain_snapshot import ChainSnapshot
+from .batch_listings import open_batch
+from .batch_parts import stage_details
+from .batch_summary import SummaryReader
+from .batch_versions import Version, VersionReader
+from .blocks import JsonObject
+
+_Claims = Mapping[bytes, Sequence[RecordPlace]]
+"""All registrations of some images, by their pixel hashes or their file hashes."""
+
+
+def losses_view(
+    snapshot: ChainSnapshot, part: bytes, pool: Sequence[Statement], *, record: int | None, is_erasure: bool
+) -> JsonObject:
+    """Return the JSON of the batches that would lose images. `pool` has the statements in the mempool.
+
+    Raises:
+        ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
+    """
+    place, opened = open_batch(snapshot, part)
+    chosen = {index: item for index, item in enumerate(opened.records) if record in {None, index}}
+    author, versions = opened.statement.author, VersionReader(snapshot, SummaryReader(snapshot, None))
+    lost = dict(_erased(snapshot, author, chosen) if is_erasure else _withdrawn(snapshot, place, chosen))
+    keys, own, counts = with_successors(snapshot.chain, author), versions.of(part), Counter[Version]()
+    for other, images in _mined_losses(snapshot, lost, keys, own):
+        counts[versions.of(other)] += images
+    views = ((versions.view(version), images) for version, images in counts.items())
+    batches = [{"id": view["id"], "title": view["title"], "images": images} for view, images in views]
+    waiting = [item for item in pool if item.author in keys and snapshot.chain.place_of(item.id) is None]
+    for view, predecessor in _waiting_losses(snapshot, lost, waiting, is_erasure=is_erasure):
+        batches.append(view | {"waits_to_replace": predecessor == own.parts[0]})
+    return {"batches": batches}
+
+
+def _withdrawn(
+    snapshot: ChainSnapshot, place: Place, records: Mapping[int, Record]
+) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
+    """Yield the pixel hashes for which these records decide, with all their registrations."""
+    revocations = snapshot.revocations()
+    for index, record in records.items():
+        claims = snapshot.chain.claims_of_pixels(record.pixel_hash, limit=CLAIMS_MAX)
+        earlier = (claim for claim in claims if claim < RecordPlace(place.height, place.index, index))
+        if all(result_of(revocations.of_record(claim) or ()) is Result.DISPUTED for claim in earlier):
+            yield record.pixel_hash, claims
+
+
+def _erased(
+    snapshot: ChainSnapshot, author: bytes, records: Mapping[int, Record]
+) -> Iterator[tuple[bytes, Sequence[RecordPlace]]]:
+    """Yield the hashes of the files that `author` can still erase, with all their registrations."""
+    for record in records.values():
+        status = snapshot.files.status(snapshot.chain, record.file_hash)
+        if status is not None and status.author == author and status.state is not FileState.ERASED:
+            yield record.file_hash, snapshot.chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
+
+
+def _mined_losses(
+    snapshot: ChainSnapshot, lost: _Claims, keys: Sequence[bytes], own: Version
+) -> Iterator[tuple[bytes, int]]:
+    """Yield each part of another batch by these keys that still has some of the images, with their number."""
+    positions, reader = defaultdict[Place, set[int]](set), snapshot.left_out()
+    for claims in lost.values():
+        for claim in claims:
+            positions[claim.place].add(claim.record)
+    for place in sorted(positions):
+        part, header = snapshot.chain.header_at(place)
+        if header.author in keys and part not in own.parts:
+            gone = reader.of(place).left_out
+            left = positions[place].difference(gone.get(LeftOut.WITHDRAWN, ()), gone.get(LeftOut.ERASED, ()))
+            if left:
+                yield part, len(left)
+
+
+def _waiting_losses(
+    snapshot: ChainSnapshot, lost: _Claims, waiting: Sequence[Statement], *, is_erasure: bool
+) -> Iterator[tuple[JsonObject, bytes | None]]:
+    """Yield the JSON of each waiting part that has some of the images, with the predecessor that it names."""
+    stages = {item.id: Stage.decode(item.payload).details for item in waiting if item.kind is Kind.STAGE}
+    first_parts: dict[tuple[bytes, bytes], bytes] = {}
+    for item in sorted(waiting, key=lambda item: item.sequence):
+        if (header := item.header.batch) is None:
+            continue
+        first = first_parts.setdefault((header.group, header.clustering), item.id)
+        records = ImageBatch.decode(item.payload).records
+        hashes = records.file_hashes() if is_erasure else records.pixel_hashes()
+        if images := sum(digest in lost for digest in hashes):
+            details = stages.get(header.clustering) or stage_details(snapshot, header)
+            batch = first if header.part_count == 1 or version_key(details) else header.group
+            title = snapshot.text.title(title_in(details), header, (item.id,))
+            yield {"id": batch.hex(), "title": title, "images": images}, predecessor_in(details)

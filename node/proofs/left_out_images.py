@@ -1,0 +1,234 @@
+"""Finds the images of a batch's part that a node leaves out, and why, without looking each one up again.
+
+An image can be lost through another batch that has the same pixels or the same file. So a part's images are looked
+up once, to find those batches. Afterwards only their status is read, and images are examined only if it has changed.
+Calls read the store, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from functools import cached_property
+from typing import Final, TypeVar, cast
+
+from ...consensus.audit.combine_registrations import Result
+from ...consensus.image_records import Records
+from ...consensus.state import StateView
+from ...consensus.statement import BatchHeader
+from ...consensus.withhold_or_erase_requests import FileState, Publication
+from ..index.chain_index import ChainReader, Place, RecordPlace
+from ..sized_cache import SizedCache
+from .batch_cache import BatchCache
+from .file_serving_status import CLAIMS_MAX, FileStates
+from .related_statements import RelatedStatements
+from .revocation_status import REGISTRATIONS_MAX, RevocationReader
+
+T = TypeVar("T")
+
+KEPT_BYTES: Final = 48 * 2**20
+FILES_SAMPLED: Final = 256
+"""Most file hashes that are kept of a part, to measure its files."""
+
+
+class LeftOut(StrEnum):
+    """Why a download lacks an image. If several reasons apply, the first counts."""
+
+    WITHDRAWN = "withdrawn"
+    ERASED = "erased"
+    UNPUBLISHED = "unpublished"
+    """The key that registered its file first has not published it."""
+    HIDDEN = "hidden"
+    """The node's operator has hidden it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Status:
+    """All that is known against a part. Among the positions, None stands for all images."""
+
+    result: Result
+    withdrawn: frozenset[int | None]
+    erased: frozenset[int | None]
+    is_served: bool
+
+    @property
+    def concerns_all(self) -> bool:
+        return self.result is not Result.VERIFIED or None in self.erased or not self.is_served
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Sharing:
+    """Which of a part's images have other registrations, as of one block."""
+
+    height: int
+    block_hash: bytes
+    erasures_read: int
+    positions: Sequence[int]
+    others: tuple[Place, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PartImages:
+    """What is left of one part. Images that the operator has hidden one by one are not considered."""
+
+    result: Result
+    left_out: Mapping[LeftOut, Sequence[int]]
+    """The positions of the images for each reason that occurs."""
+    sample: tuple[bytes, ...] | None
+    """The file hashes of remaining images from all over the part, or None if its records were pruned."""
+
+
+PartImagesCache = SizedCache[tuple[bytes | None, Place], tuple[_Sharing, list[_Status], PartImages]]
+
+
+class LeftOutReader:
+    """Examines parts in one snapshot of the chain."""
+
+    def __init__(
+        self,
+        chain: ChainReader,
+        *,
+        batches: BatchCache,
+        files: FileStates,
+        cache: PartImagesCache,
+        hidden_ids: frozenset[bytes],
+    ) -> None:
+        self._chain, self._batches, self._files = chain, batches, files
+        self._cache, self._hidden_ids = cache, hidden_ids
+        self._revocations = RevocationReader(chain, StateView(chain.reader))
+        self._statuses: dict[Place, _Status] = {}
+
+    def of(self, place: Place) -> PartImages:
+        """Return what is left of the part at `place`."""
+        own = self._status(place)
+        if own.result is Result.WITHDRAWN:
+            everything = range(self._header(place)[1].record_count)
+            return PartImages(result=own.result, left_out={LeftOut.WITHDRAWN: everything}, sample=())
+        key = (self._chain.block_hash(place.height), place)
+        known, earlier, images = self._cache.get(key) or (None, None, None)
+        sharing = self._if_valid(known) or self._look_up(place)
+        statuses = [own, *map(self._status, sharing.others)]
+        # Any later batch can publish an unpublished file.
+        if images is None or statuses != earlier or LeftOut.UNPUBLISHED in images.left_out:
+            images = self._examine(place, sharing)
+        positions = len(sharing.positions) + sum(map(len, images.left_out.values()))
+        size_bytes = 1_000 * len(statuses) + 4 * positions + 80 * len(images.sample or ())
+        self._cache.put(key, (sharing, statuses, images), size_bytes)
+        return images
+
+    def _header(self, place: Place) -> tuple[bytes, BatchHeader]:
+        part, header = self._chain.header_at(place)
+        return part, cast("BatchHeader", header.batch)
+
+    def _records(self, place: Place) -> Records | None:
+        opened = self._batches.open(self._chain, place)
+        return None if opened is None else opened.records
+
+    def _status(self, place: Place) -> _Status:
+        if place not in self._statuses:
+            part, header = self._header(place)
+            is_published = self._files.publication_at(self._chain, place) is Publication.PUBLISHED
+            self._statuses[place] = _Status(
+                result=self._revocations.result_of_batch(part, header),
+                withdrawn=frozenset(RelatedStatements(self._chain).withdrawals(part)),
+                erased=frozenset(self._chain.erasures_of(part)),
+                is_served=is_published and part not in self._hidden_ids,
+            )
+        return self._statuses[place]
+
+    def _if_valid(self, known: _Sharing | None) -> _Sharing | None:
+        """Return an earlier look-up if it still holds. A newer batch matters only once it is erased or hidden."""
+        chain = self._chain
+        if known is None or chain.block_hash(known.height) != known.block_hash:
+            return None
+        erased = [item.erasure.batch for item in chain.erasures_since(known.erasures_read)]
+        places = filter(None, map(chain.place_of, erased))
+        if max((place.height for place in places), default=0) > known.height:
+            return None
+        if self._newest_hidden_height > known.height:
+            return None
+        return replace(known, erasures_read=known.erasures_read + len(erased))
+
+    @cached_property
+    def _newest_hidden_height(self) -> int:
+        places = filter(None, map(self._chain.place_of, self._hidden_ids))
+        return max((place.height for place in places), default=0)
+
+    def _look_up(self, place: Place) -> _Sharing:
+        chain, positions, others = self._chain, array("I"), set[Place]()
+        for index, record in enumerate(self._records(place) or ()):
+            of_pixels = chain.claims_of_pixels(record.pixel_hash, limit=REGISTRATIONS_MAX)
+            of_file = chain.claims_of_file(record.file_hash, limit=CLAIMS_MAX)
+            if len(of_pixels) > 1 or len(of_file) > 1:
+                positions.append(index)
+                others.update(claim.place for claim in (*of_pixels, *of_file))
+        tip = chain.sealed_header(chain.tip_hash())
+        return _Sharing(
+            height=0 if tip is None else tip.height,
+            block_hash=chain.tip_hash(),
+            erasures_read=len(chain.erasures_since(0)),
+            positions=positions,
+            others=tuple(sorted(others)),
+        )
+
+    def _examine(self, place: Place, sharing: _Sharing) -> PartImages:
+        own, records = self._status(place), self._records(place)
+        everything = range(self._header(place)[1].record_count)
+        reasons = dict.fromkeys(_positions(own.erased, everything), LeftOut.ERASED)
+        reasons |= dict.fromkeys(_positions(own.withdrawn, everything), LeftOut.WITHDRAWN)
+        sample = None
+        if records is not None:
+            for index in self._in_doubt(records, sharing) if own.is_served else everything:
+                found = self._reason(RecordPlace(place.height, place.index, index), records)
+                if found is LeftOut.WITHDRAWN or (found is not None and index not in reasons):
+                    reasons[index] = found
+            remaining = [index for index in everything if index not in reasons]
+            sample = tuple(records[index].file_hash for index in spread(remaining, FILES_SAMPLED))
+        left_out: dict[LeftOut, array[int]] = {}
+        for index, reason in sorted(reasons.items()):
+            left_out.setdefault(reason, array("I")).append(index)
+        return PartImages(result=own.result, left_out=left_out, sample=sample)
+
+    def _in_doubt(self, records: Records, sharing: _Sharing) -> Iterable[int]:
+        """Return the positions of the images against whose other registrations anything is known."""
+        named = set[bytes]()
+        for other in sharing.others:
+            status = self._status(other)
+            if status.concerns_all:
+                return sharing.positions
+            if status.withdrawn or status.erased:
+                if (theirs := self._records(other)) is None:
+                    return sharing.positions
+                for index in _positions(status.withdrawn | status.erased, range(len(theirs))):
+                    named |= {theirs[index].pixel_hash, theirs[index].file_hash}
+        shared = ((index, records[index]) for index in (sharing.positions if named else ()))
+        return [index for index, record in shared if record.pixel_hash in named or record.file_hash in named]
+
+    def _reason(self, at: RecordPlace, records: Records) -> LeftOut | None:
+        record = records[at.record]
+        state = self._files.state(self._chain, record.file_hash)
+        if (
+            state is FileState.WITHDRAWN
+            or self._revocations.in_list(at, record.pixel_hash) is Result.WITHDRAWN
+        ):
+            return LeftOut.WITHDRAWN
+        if state is FileState.ERASED:
+            return LeftOut.ERASED
+        if state is not FileState.PUBLISHED:
+            return LeftOut.UNPUBLISHED
+        deciding = self._files.deciding_batches(self._chain, record.file_hash) if self._hidden_ids else ()
+        return None if self._hidden_ids.isdisjoint(deciding) else LeftOut.HIDDEN
+
+
+def spread(items: Sequence[T], count: int) -> list[T]:
+    """Return at most `count` items at even distances."""
+    count = min(count, len(items))
+    return [items[at * len(items) // count] for at in range(count)]
+
+
+def _positions(named: frozenset[int | None], everything: range) -> Iterable[int]:
+    if None in named:
+        return everything
+    return [index for index in named if index is not None and index in everything]

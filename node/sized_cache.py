@@ -1,0 +1,38 @@
+"""A cache that is limited by the memory of its values. `bounded_dict` limits one by their number."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from threading import Lock
+from typing import Generic, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class SizedCache(Generic[K, V]):
+    """A thread-safe cache that drops the least recently used values."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._limit_bytes, self._used_bytes = limit_bytes, 0
+        self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()
+        self._lock = Lock()
+
+    def get(self, key: K) -> V | None:
+        """Return the value of a key, or None if it is not cached."""
+        with self._lock:
+            if key not in self._entries:
+                return None
+            self._entries.move_to_end(key)
+            return self._entries[key][0]
+
+    def put(self, key: K, value: V, size_bytes: int) -> None:
+        """Add or replace a value. One that exceeds the limit by itself is not kept."""
+        with self._lock:
+            if key in self._entries:
+                self._used_bytes -= self._entries.pop(key)[1]
+            if size_bytes <= self._limit_bytes:
+                self._entries[key] = value, size_bytes
+                self._used_bytes += size_bytes
+            while self._used_bytes > self._limit_bytes:
+                self._used_bytes -= self._entries.popitem(last=False)[1][1]
