@@ -58,6 +58,7 @@ def submit_batch_folder(
     skip_damaged: bool = False,
     model: Model | str | None = None,
     title: str | None = None,
+    replaces: bytes | None = None,
     terms: str | None = None,
     publish_folder: bool = False,
     attach: Sequence[str] = (),
@@ -76,7 +77,7 @@ def submit_batch_folder(
             batches.
     """
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
-    options |= {"upload": with_objects, "model": model, "title": title, "terms": terms}
+    options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
     with bars() as progress:
         folder = read_folder(
             path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
@@ -102,6 +103,19 @@ def _submit(
         lambda client: submit_batch(
             client, outbox, folder, lambda: opened or open_author(target, key), delivery, **options
         ),
+    )
+
+
+def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None:
+    """Return the id that --replaces names. If the node answers, a wrong one is refused before any other work."""
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.predecessor import replaced_id
+
+    if text is None:
+        return None
+    return ask_node(
+        target.api, target.data_dir, lambda client: replaced_id(client, Outbox.of(target.data_dir), text)
     )
 
 

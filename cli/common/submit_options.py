@@ -18,6 +18,11 @@ title_option = click.option(
     callback=_title,
     help=f"Name of the batch, public for ever even if the batch is private. At most {TITLE_CHARACTERS_MAX} characters.",
 )
+replaces_option = click.option(
+    "--replaces",
+    metavar="LINK",
+    help="Link or id of your batch that this one is a newer version of. The old link keeps working, and names the new one.",
+)
 verbose_receipt_option = click.option(
     "--verbose", "-v", is_flag=True, help="Show all details, such as the id of each stage and part."
 )

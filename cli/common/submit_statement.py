@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import click
+
 from ...media.dataset.link import is_web_address
 from ...node.client.submitting.statement_signing import Author
 from ...node.settings.data_dir import known_network
@@ -93,6 +95,13 @@ def _author(key: LedgerKey, data_dir: DataDir) -> Author:
 def statement_options(command: Callable[..., object]) -> Callable[..., object]:
     """Add the options for signing and submitting a statement. The command receives them as `signing: Signing`."""
     return signing_options(bundle_options("signing", Signing)(command))
+
+
+force_option = click.option(
+    "--force",
+    is_flag=True,
+    help="Go on although the batch has a newer version, and other batches lose images.",
+)
 
 
 def read_target(text: str) -> WithdrawalTarget:

@@ -37,7 +37,7 @@ from .data_set_statements import (
     proof_lines,
     unchecked_text,
 )
-from .short_texts import images_text
+from .short_texts import images_text, newer_version_lines
 
 _REASON_CHARACTERS_MAX: Final = 86
 _DIFFERENCES: Final = (ImageProblem.CHANGED, ImageProblem.ADDED, ImageProblem.MISPLACED, ImageProblem.MISSING)
@@ -61,6 +61,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "complete": None if found.folder is None else found.is_complete,
         "path": None if found.folder is None else str(found.folder),
         "title": title_of(provenance),
+        "newer_version": found.newer_version and found.newer_version.to_json(),
         "network_from_link": found.network_from_link,
         "authors": [key.hex() for key in found.batch.authors],
         "model": None if provenance.model is None else provenance.model.stage.name,
@@ -91,6 +92,7 @@ def batch_lines(found: BatchAudit) -> list[str]:
         )
     lines += [ONLY_FROM_LINK] * found.network_from_link
     lines += remedy_lines(found.batch.reasons, is_trusted=found.network_trusted)
+    lines += newer_version_lines(found.newer_version)
     if problems := list(_problem_rows(found)):
         lines += ["", *facts(problems)]
     registration = batch_rows(
@@ -126,6 +128,7 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
         lines.append(proof_age_line([found.batch], withdrawals_proven=found.withdrawals_proven))
     elif not found.withdrawals_proven:
         lines.append(WITHDRAWALS_UNPROVEN)
+    lines += newer_version_lines(found.newer_version)
     stories = [part.provenance for part in found.batch.parts]
     return [*lines, *facts(brief_rows(stories, batch=found.batch.id, is_trusted=found.network_trusted))]
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.not_found_reliability import format_iso_time
 from ...media.dataset.download_size import rounded_size
+from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
 from ..common.output import columns
 from ..terminal_text import wrapped
 from .short_texts import author_text, date_text, images_text
@@ -45,8 +46,9 @@ def fetch_argument(entries: Iterable[ListedDataSet], *, with_links: bool) -> str
 
 
 def _images(entry: ListedDataSet) -> str:
-    is_partial = entry.removed_images and entry.result != "withdrawn"
-    return (f"{entry.images - entry.removed_images:,} of " if is_partial else "") + images_text(entry.images)
+    left = entry.images - entry.removed_images if entry.available_images is None else entry.available_images
+    is_partial = left < entry.images and entry.result != "withdrawn"
+    return (f"{left:,} of " if is_partial else "") + images_text(entry.images)
 
 
 def _short_terms(terms: str | None) -> str:
@@ -58,6 +60,8 @@ def _short_terms(terms: str | None) -> str:
 
 def _marked_title(entry: ListedDataSet) -> str:
     title = "(no title)" if entry.title is None else f'"{entry.title}"'
+    if entry.replaced_by is not None:
+        title = f"REPLACED by {entry.replaced_by.hex()[:SHORT_ID_DIGITS]}: {title}"
     return title if entry.result == "verified" else f"{entry.result.upper()}: {title}"
 
 
@@ -74,7 +78,7 @@ def data_set_paragraphs(entries: Iterable[ListedDataSet], *, with_links: bool) -
 
 
 def _is_repeated(entry: ListedDataSet) -> bool:
-    return len(entry.parts) > 1 and entry.id in entry.parts
+    return len(entry.parts) > 1 and entry.id in entry.parts and entry.version is None
 
 
 def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
@@ -92,6 +96,8 @@ def _facts(entry: ListedDataSet) -> Iterator[tuple[str, str]]:
     yield "terms", entry.terms or "not stated"
     if entry.removed_images and entry.result != "withdrawn":
         yield "note", f"withdrawn or erased: {entry.removed_images:,} of {entry.images:,} images"
+    if entry.available_images not in {None, entry.images - entry.removed_images}:
+        yield "note", f"this node serves {_images(entry)}"
     if entry.pruned:
         yield "note", "this node has pruned its records; fetch it from another node"
     if _is_repeated(entry):

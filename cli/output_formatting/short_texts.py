@@ -2,6 +2,7 @@
 
 from ...consensus.audit.not_found_reliability import format_iso_time
 from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
+from ...node.client.base.versions import NewerVersion
 
 
 def author_text(key: bytes, name: str | None) -> str:
@@ -18,3 +19,14 @@ def date_text(time_ms: int) -> str:
 def images_text(count: int) -> str:
     """Return a number of images in words, such as "1 image"."""
     return f"{count:,} image{'' if count == 1 else 's'}"
+
+
+def newer_version_lines(newer: NewerVersion | None) -> list[str]:
+    """Return the lines that lead to a batch's newer version, if it has one."""
+    if newer is None:
+        return []
+    title = "" if newer.title is None else f', "{newer.title}"'
+    return [
+        f"According to the node, the author has replaced this batch with a newer version{title}:",
+        f"  {newer.link}",
+    ]

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 _LOCAL_LINK: Final = (
     "the link works on this machine only, until the node's setting public_url has a public address"
 )
+_NOTHING_LEFT: Final = "no image is left, so nobody can fetch this batch"
 _PUBLISHED_AS: Final = {
     "published": "public: anyone may get the images",
     "unpublished": "unpublished: the hashes are public, and no node serves the images",
@@ -43,15 +44,17 @@ def brief_receipt_lines(
     is_public = receipt.publication == "published"
     has_files = not receipt.upload.failed and (receipt.upload.sent or receipt.can_regenerate)
     has_files = has_files and not receipt.upload.lacks_attachments
-    word = "PUBLISHED" if is_public and has_files else "REGISTERED"
+    word = "PUBLISHED" if is_public and has_files and not _is_empty(receipt) else "REGISTERED"
     first = f"{word if receipt.confirmations else 'SUBMITTED'}: {images_text(receipt.images)}"
     first += "" if folder is None else f" from the folder {folder}"
     first += "" if receipt.confirmations else ", waiting for a block"
     first += " (submitted before)" if receipt.is_resubmission else ""
     shown: list[tuple[str, object]] = [] if receipt.title is None else [("title", receipt.title)]
     shown += [("author", author_text(receipt.author, receipt.author_name)), *rows]
-    shown += _folder_rows(receipt)
-    if receipt.upload.attachments == ONLY_LIST_HELD:
+    shown += [*_version_rows(receipt), *_folder_rows(receipt)]
+    if _is_empty(receipt):
+        shown.append(("files", _NOTHING_LEFT))
+    elif receipt.upload.attachments == ONLY_LIST_HELD:
         shown.append(
             (
                 "files",
@@ -95,6 +98,21 @@ def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
         )
 
 
+def _is_empty(receipt: SubmissionReceipt) -> bool:
+    return receipt.withdrawn + receipt.erased >= receipt.images
+
+
+def _version_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
+    if receipt.replaces is not None:
+        yield "replaces", receipt.replaces.hex()
+    for name, count in (("withdrawn", receipt.withdrawn), ("erased", receipt.erased)):
+        if count:
+            yield (
+                "left out",
+                f"{count:,} of {images_text(receipt.images)} {'is' if count == 1 else 'are'} {name} already, and registering an image again does not bring it back",
+            )
+
+
 def _terms(receipt: SubmissionReceipt) -> str:
     if receipt.has_earlier_model:
         return "those of the model that was registered before; `facechain audit` shows them"
@@ -117,9 +135,12 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     if receipt.batch is not None:
         yield "batch", receipt.batch.hex()
     yield "images", receipt.images
+    yield from _version_rows(receipt)
     if receipt.terms is not None:
         yield "terms", receipt.terms
-    if receipt.publication is not None:
+    if _is_empty(receipt):
+        yield "files", _NOTHING_LEFT
+    elif receipt.publication is not None:
         yield "published as", _PUBLISHED_AS[receipt.publication]
     yield "receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level
     yield "confirmations", receipt.confirmations
@@ -141,7 +162,7 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
-    if receipt.link is None or receipt.publication != "published":
+    if receipt.link is None or receipt.publication != "published" or _is_empty(receipt):
         return []
     needs = [] if receipt.confirmations else ["it is in a block"]
     if not (receipt.upload.sent or receipt.can_regenerate):

@@ -31,8 +31,13 @@ from ..common.output import emit, facts, plain, say, say_detail
 from ..common.progress import bars
 from ..common.ray_options import EngineOptions, engine_options
 from ..common.stop_signals import until_stopped
-from ..common.submit_image_batch import SubmissionTarget, submit_batch_folder, target_options
-from ..common.submit_options import title_option, verbose_receipt_option
+from ..common.submit_image_batch import (
+    SubmissionTarget,
+    read_predecessor,
+    submit_batch_folder,
+    target_options,
+)
+from ..common.submit_options import replaces_option, title_option, verbose_receipt_option
 from ..common.unused_names import unused_name
 from ..common.watermark_options import WatermarkCommand, watermark_options
 from ..errors import UsageError, changed_command
@@ -121,6 +126,7 @@ class _BatchOptions:
     model_statement: str | None
     title: str | None
     no_objects: bool
+    replaces: str | None = None
 
     def for_delivery(self) -> "DraftOptions":
         return {
@@ -169,12 +175,22 @@ class _ProducerOptions:
     watermark: "WatermarkChoice"
     mark_signer: "MarkSigner"
 
+    def of_one_batch(self) -> dict[str, bool]:
+        """Return whether each option is given that cannot apply to every round of a producer."""
+        return {
+            "--seed": self.asked.seed is not None,
+            "--first": self.asked.first > 0,
+            "--images": bool(self.origin.images),
+            "--replaces": self.asked.replaces is not None,
+        }
+
 
 @click.command(
     cls=WatermarkCommand,
     sections={
         USUAL: [
             "--title",
+            "--replaces",
             "--generator",
             "--count",
             "--with",
@@ -262,6 +278,7 @@ class _ProducerOptions:
     help="Batch folder to write. With --every or --batches, the folder for all of them.  [default: named after --title]",
 )
 @title_option
+@replaces_option
 @schedule_options
 @generator_choice_options
 @path_option(
@@ -417,17 +434,15 @@ def produce(
     With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
     waits while the node is down or a disk or quota is full.
     """
+    from ...gan.batch.data_set import write_predecessor
+
     asked, receipt = making.asked, None
     out = _folder_of_title(asked.title) if out is None else out
     if submit and key is None:
         key = default_key(target.data_dir, other_way="--no-submit")
     _check_options(asked, submit=submit, key=key, data_dir=target.data_dir)
-    given = {
-        "--seed": asked.seed is not None,
-        "--first": asked.first > 0,
-        "--images": bool(making.origin.images),
-    }
-    schedule.check(submit=submit, of_one_batch=given)
+    schedule.check(submit=submit, of_one_batch=making.of_one_batch())
+    predecessor = read_predecessor(asked.replaces, target)
     if schedule.repeats:
         deliver = open_delivery(target, key, asked.for_delivery(), wait=wait) if submit and key else None
         with until_stopped(), _open_producer(making, target.data_dir, key, out, schedule) as producer:
@@ -441,6 +456,7 @@ def produce(
         with bars() as report:
             # The run ends last, so that the same command continues after a stop during the wait.
             batch = run.enter_context(producer.batch(out, report))
+            write_predecessor(out, predecessor)
             if seed_file := _seed_file(producer, batch):
                 say(f"the seed of this private batch is kept in {seed_file}")
             if submit and key:

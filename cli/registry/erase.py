@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 import click
 
 from ..common.options import examples
 from ..common.output import emit, say
-from ..common.submit_statement import Signing, receipt_json, receipt_lines, statement_options
+from ..common.submit_statement import Signing, force_option, receipt_json, receipt_lines, statement_options
 
 
 @click.command(
@@ -18,14 +20,16 @@ from ..common.submit_statement import Signing, receipt_json, receipt_lines, stat
     is_flag=True,
     help="Delete only the batch's file list, attachments and published labels, and keep its images.",
 )
+@force_option
 @statement_options
-def erase(*, target: str, signing: Signing, attachments: bool = False) -> None:
+def erase(*, target: str, signing: Signing, attachments: bool = False, force: bool = False) -> None:
     """Delete the files of registered images from all nodes.
 
     Name one image, or a whole batch by its link or id. This cannot be undone. Nodes delete the file, its thumbnail, its C2PA
     manifest and the small copy used to recognise edits of it. They never accept or fetch the file again. The
     registration stays valid, and audits say that the file was erased. Sign with the key that first registered
-    the file, or with an administrator's key.
+    the file, or with an administrator's key. Other batches with the same files lose them too. Those of the same
+    author are named first.
 
     An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
     same, and the erasure request is sent with it.
@@ -33,6 +37,7 @@ def erase(*, target: str, signing: Signing, attachments: bool = False) -> None:
     from ...node.client.marking.manage_queued_images import queued_images
     from ...node.client.submitting import erasure
     from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.shared_images import LossGuard
 
     if attachments:
         _erase_attachments(target, signing)
@@ -40,13 +45,22 @@ def erase(*, target: str, signing: Signing, attachments: bool = False) -> None:
     wanted, outbox = signing.read_target(target), Outbox.of(signing.data_dir)
     author = signing.author()
     queued = queued_images(outbox, wanted)
+    warn_once = cache(lambda warning: say(f"warning: {warning}"))
+    guard = LossGuard(force=force, on_warning=warn_once)
     done = signing.ask(
         lambda client: erasure.erase(
-            client, outbox, author, wanted, wait=signing.wait, timeout_seconds=signing.timeout, queued=queued
+            client,
+            outbox,
+            author,
+            wanted,
+            wait=signing.wait,
+            timeout_seconds=signing.timeout,
+            queued=queued,
+            guard=guard,
         )
     )
     for warning in done.warnings:
-        say(f"warning: {warning}")
+        warn_once(warning)
     receipts = [receipt_json(status) for status in done.statements]
     content = {
         **(receipts[-1] if receipts else {}),

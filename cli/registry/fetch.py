@@ -24,7 +24,7 @@ from ..common.output import emit, facts, plain, say, say_command
 from ..common.progress import bars
 from ..common.trusted_network import is_api_named, named_network, node_client
 from ..errors import UsageError
-from ..output_formatting.short_texts import author_text
+from ..output_formatting.short_texts import author_text, newer_version_lines
 from ..terminal_text import wrapped
 
 if TYPE_CHECKING:
@@ -118,7 +118,8 @@ def fetch(
     emit(
         fetched.to_json(),
         as_json=as_json,
-        lines=_lines(fetched, is_offline=proof is not None, verbose=verbose),
+        lines=_lines(fetched, is_offline=proof is not None, verbose=verbose)
+        + newer_version_lines(fetched.newer_version),
     )
     _say_limits(fetched, is_offline=proof is not None)
     if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):

@@ -16,7 +16,14 @@ from ..common.key_files_and_passphrases import ledger_key_info
 from ..common.options import LongNameOption, examples
 from ..common.output import emit, say
 from ..common.progress import bars
-from ..common.submit_statement import Signing, read_target, receipt_json, receipt_lines, statement_options
+from ..common.submit_statement import (
+    Signing,
+    force_option,
+    read_target,
+    receipt_json,
+    receipt_lines,
+    statement_options,
+)
 
 if TYPE_CHECKING:
     from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
@@ -37,8 +44,9 @@ if TYPE_CHECKING:
     help="Only record N of the batch, from 0: an audit's 'image 8' is record 7.  [default: all of it]",
 )
 @click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
+@force_option
 @statement_options
-def retract(*, target: str, record: int | None, reason: str, signing: Signing) -> None:
+def retract(*, target: str, record: int | None, reason: str, signing: Signing, force: bool = False) -> None:
     """Withdraw the registration of an image, a batch or a stage.
 
     TARGET is an image file, its hash, a batch's link, or the id of a batch or stage. Of a batch's id, the first
@@ -47,15 +55,21 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing) -
     Only the target's author or an administrator can withdraw it. The registration
     stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file. To
     delete a file and keep its registration valid, use `facechain erase`.
+
+    Later batches with the same images lose them too. Those of the same author are named first.
     """
     from ...node.client.submitting.attachment_erasure import attachment_warnings
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.retraction import plan_retractions, send_retractions
+    from ...node.client.submitting.shared_images import LossGuard
 
     wanted, public = _read_target(target, signing), ledger_key_info(signing.data_dir, signing.key).public
     outbox, wait = Outbox.of(signing.data_dir), signing.wait
+    guard = LossGuard(force=force, on_warning=lambda warning: say(f"warning: {warning}"))
     payloads = signing.ask(
-        lambda client: plan_retractions(client, outbox, wanted, key=public, record=record, reason=reason)
+        lambda client: plan_retractions(
+            client, outbox, wanted, key=public, record=record, reason=reason, guard=guard
+        )
     )
     named = [(payload.target, payload.record) for payload in payloads]
     for warning in signing.ask(lambda client: attachment_warnings(client, wanted, named, is_erasure=False)):

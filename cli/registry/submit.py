@@ -24,8 +24,14 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
-from ..common.submit_image_batch import SubmissionTarget, read_folder, submit_batch_folder, target_options
-from ..common.submit_options import title_option, verbose_receipt_option
+from ..common.submit_image_batch import (
+    SubmissionTarget,
+    read_folder,
+    read_predecessor,
+    submit_batch_folder,
+    target_options,
+)
+from ..common.submit_options import replaces_option, title_option, verbose_receipt_option
 from ..errors import UsageError
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.submission import public_folder_rows, receipt_lines
@@ -52,7 +58,16 @@ __all__ = (
 @click.command(
     cls=SectionedCommand,
     sections={
-        USUAL: ["--batch", "--title", "--key", "--wait", "--resume", "--dry-run", "--skip-damaged"],
+        USUAL: [
+            "--batch",
+            "--title",
+            "--replaces",
+            "--key",
+            "--wait",
+            "--resume",
+            "--dry-run",
+            "--skip-damaged",
+        ],
         "Your own data set": ["--publish-folder", "--attach", "--terms"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
@@ -67,6 +82,7 @@ __all__ = (
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
 @title_option
+@replaces_option
 @click.option(
     "--publish-folder",
     is_flag=True,
@@ -150,6 +166,7 @@ def submit(
     wait: int,
     as_json: bool,
     title: str | None = None,
+    replaces: str | None = None,
     terms: str | None = None,
     publish_folder: bool = False,
     attach: tuple[str, ...] = (),
@@ -169,7 +186,8 @@ def submit(
     options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
     options |= {"upload": not no_objects, "model": model, "title": title, "terms": terms}
     reading = _Reading(skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
-    _check_mode(batch, options, reading, resume=resume, dry_run=dry_run)
+    _check_mode(batch, options, reading, resume=resume, dry_run=dry_run, replaces=replaces)
+    options["replaces"] = read_predecessor(replaces, target)
     if batch is None:
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
@@ -207,6 +225,7 @@ def _send(
         with_objects=options["upload"],
         model=options["model"],
         title=options["title"],
+        replaces=options["replaces"],
         terms=options["terms"],
         on_receipt=show,
         **reading,
@@ -216,7 +235,13 @@ def _send(
 
 
 def _check_mode(
-    batch: Path | None, options: DraftOptions, reading: _Reading, *, resume: bool, dry_run: bool
+    batch: Path | None,
+    options: DraftOptions,
+    reading: _Reading,
+    *,
+    resume: bool,
+    dry_run: bool,
+    replaces: str | None,
 ) -> None:
     """Require exactly one of --batch and --resume, and reject the options that do not go together."""
     from ...node.client.submitting.planning import check_folder_is_public
@@ -234,6 +259,10 @@ def _check_mode(
         raise UsageError(
             "--dry-run cannot be used with --resume",
             advice="to see what would be sent, run `facechain outbox list`",
+        )
+    if resume and replaces is not None:
+        raise UsageError(
+            "--replaces cannot be used with --resume: a batch in the outbox keeps its predecessor"
         )
     for name in ("model", "title", "terms"):
         if resume and options.get(name) is not None:
@@ -261,6 +290,7 @@ def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
         "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
         "parts": len(plan.parts),
         "title": plan.title or "none",
+        "replaces": plan.replaces or "nothing",
         "terms": plan.terms or "not stated",
     }
     if plan.folder is not None:

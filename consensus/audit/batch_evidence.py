@@ -22,6 +22,7 @@ from ..enums_and_permissions import StageType
 from ..image_records import RECORD_BYTES, Record, Records
 from ..payloads import MAX_BATCH_RECORDS
 from ..statement import ABSENT, group_id, seed_commitment
+from .batch_versions import version_key
 from .checkpoint_chain import SeenLink
 from .combine_registrations import Result, result_of
 from .evidence_verification import Subject
@@ -162,8 +163,24 @@ class RegisteredBatch:
 
     @property
     def id(self) -> bytes:
-        """The id of the only part, or else that of the group."""
+        """The id in the batch's link: that of the group, or that of the first part if it is alone or `is_version`."""
+        return self.parts[0].id if self.is_version else self.plain_id
+
+    @property
+    def plain_id(self) -> bytes:
+        """The id of the only part, or else that of the group. Releases up to 0.8.0 call a version by it too."""
         return self.parts[0].id if len(self.parts) == 1 else self.provenance.header.group
+
+    @property
+    def details(self) -> tuple[tuple[str, str], ...]:
+        """The details of the clustering stage, which describe the batch as a whole."""
+        clustering = self.provenance.stage(self.provenance.header.clustering)
+        return () if clustering is None else clustering.stage.details
+
+    @property
+    def is_version(self) -> bool:
+        """Whether the batch has a predecessor or a file list."""
+        return bool(version_key(self.details))
 
     @property
     def provenance(self) -> Provenance:

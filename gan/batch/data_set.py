@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from ...consensus.audit.batch_versions import REPLACES_DETAIL
 from ...consensus.base.hashing import sha256, tagged_hash
 from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
@@ -108,14 +109,26 @@ def _meanings(columns: Mapping[str, Column], options: ProduceOptions) -> dict[st
 
 def write_title(folder: Path, title: str | None) -> None:
     """Give a complete batch folder this title, or none: in its clustering stage, its card and its Croissant file."""
+    _write_detail(folder, TITLE_DETAIL, title, before=lambda: set_title(folder, title, None))
+
+
+def write_predecessor(folder: Path, batch: bytes | None) -> None:
+    """Record in a complete batch folder which batch it replaces, or that it replaces none."""
+    _write_detail(folder, REPLACES_DETAIL, None if batch is None else batch.hex())
+
+
+def _write_detail(
+    folder: Path, name: str, value: str | None, before: Callable[[], None] = lambda: None
+) -> None:
+    """Set or remove a detail of the clustering stage. If that changes it, call `before` first."""
     if not (folder / BATCH_FILE).is_file():
         return
     batch = read_batch_file(folder / BATCH_FILE)
     stage = batch.own_stage("clustering")
     details = {} if stage is None else dict(stage["details"])
-    if stage is not None and details.pop(TITLE_DETAIL, None) != title:
-        stage["details"] = make_details(details if title is None else details | {TITLE_DETAIL: title})
-        set_title(folder, title, None)
+    if stage is not None and details.pop(name, None) != value:
+        stage["details"] = make_details(details if value is None else details | {name: value})
+        before()
         write_file(folder / BATCH_FILE, canonical_json(batch.content))
 
 

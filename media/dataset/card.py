@@ -40,6 +40,7 @@ from .croissant import (
     Description,
     Published,
     croissant_text,
+    with_citation,
     with_croissant_title,
     with_publication,
 )
@@ -162,6 +163,9 @@ def describe(card: DataCard, table: TableSummary, published: Published | None = 
     texts |= _titled(texts, card.batch_title, card.author, wording)
     if published is not None and wording.HAS_PUBLICATION:
         texts[CROISSANT_FILE] = with_publication(texts[CROISSANT_FILE], published)
+    if published is not None and wording.KNOWS_VERSIONS:
+        title, credit = card.batch_title or card.title, description_of(card).credit
+        texts[CROISSANT_FILE] = with_citation(texts[CROISSANT_FILE], published, title, credit)
     return texts
 
 

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from ...consensus.audit.batch_versions import version_number
 from ...consensus.audit.model_terms import has_declared_origin, registered_terms
 from ...consensus.base.unicode_versions import NEWEST, VERSIONS, version_of
 from ..formats.identification import JPEG, format_of
@@ -134,7 +135,7 @@ class FolderWriter:
 
     def __init__(self, batch: RegisteredBatch, link: str | None, published: PublishedLabels | None) -> None:
         """The arguments are those of `fetched_texts`."""
-        self._batch, self._published = batch, published
+        self._batch, self._published, self._link = batch, published, link
         self._registration = registration_of(batch, link)
         self._chain = ChainLabels(batch)
         self._table = TableSummarizer(counted_columns(self._chain.variety))
@@ -174,6 +175,14 @@ class FolderWriter:
     def descriptions(self, writer: str = WRITER, unicode: int = NEWEST) -> dict[str, bytes]:
         """Return the card, the Croissant file and the registration file for the lines so far, by their names."""
         registration, card = replace(self._registration, writer=writer), self._card(WRITERS[writer], unicode)
+        if not WORDINGS[card.version].KNOWS_VERSIONS:
+            batch = self._batch.plain_id
+            link = (self._link or "").replace(self._batch.id.hex(), batch.hex())
+            checked = checked_link(link, batch=batch, network=registration.network_id)
+            registration, card = (
+                replace(registration, batch=batch, link=checked),
+                replace(card, images_hash=batch),
+            )
         parts = [part.provenance for part in self._batch.parts]
         published = Published(
             batch=registration.batch,
@@ -181,6 +190,7 @@ class FolderWriter:
             author=_author_of(self._batch, unicode),
             time_ms=max(part.block_time_ms for part in parts),
             link=registration.link,
+            version=version_number(self._batch.details),
         )
         texts = describe(card, self._table.summary(), published)
         is_generated = parts[0].header.micro_batch > 0

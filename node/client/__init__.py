@@ -64,6 +64,7 @@ if TYPE_CHECKING:
         StatementStatus,
         Upgrades,
     )
+    from .base.versions import NewerVersion
     from .compliance.report import Compliance
     from .decrypting import SavedImages
     from .detecting import Detected
@@ -117,6 +118,7 @@ __all__ = [
     "LooseAudit",
     "MarkedImage",
     "MarkingClient",
+    "NewerVersion",
     "NoWatermarkError",
     "NodeApi",
     "NodeBusy",
@@ -181,6 +183,7 @@ _MODULES = {
     ".base.node_requests": "NodeBusy NodeRefused",
     ".base.image_responses": "PerceptualMatch PerceptualSearch Registration",
     ".base.data_set_listing": "DataSetPage ListedDataSet",
+    ".base.versions": "NewerVersion",
     ".base.listing_responses": "BatchImage ImageStatus RegisteredStep",
     ".base.links": "read_link",
     ".base.low_level_client": "NodeApi",

@@ -35,6 +35,7 @@ from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
 from .submitting.outbox import Outbox
 from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
+from .submitting.shared_images import LossGuard
 from .submitting.statement_signing import Author
 
 if TYPE_CHECKING:
@@ -462,6 +463,7 @@ class AsyncNodeClient:
         skip_damaged: bool = False,
         model: Model | str | None = None,
         title: str | None = None,
+        replaces: BatchLink | Id | None = None,
         terms: str | None = None,
         publish_folder: bool = False,
         attach: Sequence[str] = (),
@@ -490,6 +492,7 @@ class AsyncNodeClient:
                 name.
             title: a name for the batch, of at most 100 characters. It is public for ever, also for a private
                 batch. Default: the one that a produced folder has, or none.
+            replaces: the link or id of your batch that this one is a newer version of.
             terms: the images' terms of use, in one line.
             publish_folder: also publish the folder's paths, and its files that are no images.
             attach: with `publish_folder`, patterns for the images that are published without being registered.
@@ -498,16 +501,12 @@ class AsyncNodeClient:
         """
         from .submitting.submitter import submit_batch
 
+        predecessor = await self._replaced_id(replaces)
         read = partial(load_batch, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
         folder = await in_thread(read, images, on_progress)
-        options: DraftOptions = {
-            "author": key.public,
-            "network": self._trusted,
-            "wait": wait,
-            "upload": upload,
-        }
-        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished}
-        options |= {"model": model, "title": title, "terms": terms}
+        options: DraftOptions = {"author": key.public, "network": self._trusted, "wait": wait}
+        options |= {"private": private, "encrypt": encrypt, "unpublished": unpublished, "upload": upload}
+        options |= {"model": model, "title": title, "terms": terms, "replaces": predecessor}
         delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": on_progress}
         return await submit_batch(self.api, self._outbox(), folder, lambda: key, delivery, **options)
 
@@ -522,13 +521,14 @@ class AsyncNodeClient:
         skip_damaged: bool = False,
         model: Model | str | None = None,
         title: str | None = None,
+        replaces: BatchLink | Id | None = None,
         terms: str | None = None,
         publish_folder: bool = False,
         attach: Sequence[str] = (),
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
-        The only request to the node is for the network's genesis file.
+        Without `replaces`, the only request to the node is for the network's genesis file.
         """
         folder = await in_thread(
             load_batch,
@@ -546,6 +546,7 @@ class AsyncNodeClient:
             upload=upload,
             model=model,
             title=title,
+            replaces=await self._replaced_id(replaces),
             terms=terms,
         )
         return await in_thread(plan_batch, folder, draft, await self.api.genesis())
@@ -564,6 +565,11 @@ class AsyncNodeClient:
             self.api, self._outbox(), lambda _name: key, delivery, wait=wait, author=key.public
         )
         return [batch async for batch in batches]
+
+    async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:
+        from .submitting.predecessor import replaced_id
+
+        return None if given is None else await replaced_id(self.api, self._outbox(), given)
 
     def _outbox(self) -> Outbox:
         """Return the folder (outbox) that saves submitted batches. Without a data directory, it is a temporary one."""
@@ -601,6 +607,7 @@ class AsyncNodeClient:
         key: LedgerKey,
         reason: str,
         record: int | None = None,
+        force: bool = False,
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
@@ -609,12 +616,21 @@ class AsyncNodeClient:
         `target` is an image (a path, bytes or a hash), a batch, or a stage such as a registered model. With
         `record`, only the image at that position in the batch is withdrawn. `key` must be the author's or an
         administrator's. A batch of several parts takes a statement for each, and the last one's status is returned.
+
+        The author's other batches that lose images are logged as warnings. If there are any and the target has a
+        newer version, this raises `RefusedError`, unless `force` is set.
         """
         from .submitting.retraction import plan_retractions, send_retractions
 
         wanted, outbox = await in_thread(read_target, target), self._outbox()
         payloads = await plan_retractions(
-            self.api, outbox, wanted, key=key.public, record=record, reason=reason
+            self.api,
+            outbox,
+            wanted,
+            key=key.public,
+            record=record,
+            reason=reason,
+            guard=LossGuard(force=force),
         )
         author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         sent = await send_retractions(
@@ -623,12 +639,21 @@ class AsyncNodeClient:
         return sent[-1]
 
     async def erase(
-        self, target: Id | Image, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+        self,
+        target: Id | Image,
+        *,
+        key: LedgerKey,
+        force: bool = False,
+        wait: int = 0,
+        timeout_seconds: float = WAIT_SECONDS,
     ) -> ErasureReceipt:
         """Make every node permanently delete the file of an image, or those of a batch. The registration stays valid.
 
         `key` must be the key that registered the files first, or an administrator's. An image is given as a
         path, bytes or a hash.
+
+        The author's other batches that lose images are logged as warnings. If there are any and the target has a
+        newer version, this raises `RefusedError`, unless `force` is set.
         """
         from .marking.manage_queued_images import queued_images
         from .submitting.erasure import erase
@@ -646,6 +671,7 @@ class AsyncNodeClient:
             wait=wait,
             timeout_seconds=timeout_seconds,
             queued=queued,
+            guard=LossGuard(force=force),
         )
 
     async def erase_attachments(

@@ -21,7 +21,7 @@ from ...media.files.synced import make_folders
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
-from .submitting.batch_parts import all_parts, registered_parts, whole_batch_parts
+from .submitting.batch_parts import all_parts, is_split_version, registered_parts, whole_batch_parts
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -327,6 +327,8 @@ async def _wanted_images(
 
     The node's list of parts is asked last where possible, since a node has none while it builds its index.
     """
+    if isinstance(subject, bytes) and not is_whole_batch:
+        is_whole_batch = await is_split_version(client, subject)
     ids = await whole_batch_parts(client, subject) if is_whole_batch and isinstance(subject, bytes) else ()
     if isinstance(subject, Path) or not ids:
         try:

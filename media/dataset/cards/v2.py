@@ -140,6 +140,8 @@ class Wording2:
     REGENERATE: ClassVar[str] = " --regenerate"
     HAS_PUBLICATION: ClassVar[bool] = True
     """Whether the Croissant file names the registration."""
+    KNOWS_VERSIONS: ClassVar[bool] = False
+    """Whether the Croissant file has a citation and a version, and a version goes by its own id."""
 
     def facts(self, card: DataCard) -> ModelFacts | None:
         """Return what the card says about the generator, if it is a built-in one that made the images."""

@@ -47,6 +47,7 @@ class Wording3(v2.Wording2):
     """Version 3 says what a proof covers, and names the terms of what is behind `portraits`."""
 
     DEPENDS_ON_PYTHON = False
+    KNOWS_VERSIONS = True
     VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
     INSTALL_STEPS = INSTALL_STEPS
 

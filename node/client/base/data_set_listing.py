@@ -46,6 +46,12 @@ class ListedDataSet:
     """Whether this node has pruned the batch's records, so that it must be fetched from another."""
     height: int
     time_ms: int
+    available_images: int | None = None
+    """How many images this node's zip has. None from a node of release 0.8.0 or an earlier one."""
+    version: int | None = None
+    """Its number among the versions of a data set. None if it has neither a predecessor nor a file list."""
+    replaced_by: bytes | None = None
+    """The id of its newest version, if its author has replaced it."""
 
     @classmethod
     def of(cls, fields: Fields, link: BatchLink) -> Self:
@@ -70,12 +76,21 @@ class ListedDataSet:
             pruned=fields.flag("pruned"),
             height=fields.number("height"),
             time_ms=fields.number("time_ms"),
+            available_images=fields.optional_number("available_images"),
+            version=fields.optional_number("version"),
+            replaced_by=fields.optional_hash("replaced_by"),
         )
 
     def to_json(self) -> dict[str, Any]:
         """Return the entry as `facechain list --json` prints it."""
         parts = [part.hex() for part in self.parts]
-        return asdict(self) | {"id": self.id.hex(), "author": self.author.hex(), "parts": parts}
+        newer = None if self.replaced_by is None else self.replaced_by.hex()
+        return asdict(self) | {
+            "replaced_by": newer,
+            "id": self.id.hex(),
+            "author": self.author.hex(),
+            "parts": parts,
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -44,7 +44,9 @@ def holds_fetched(folder: Path, registration: FolderRegistration) -> bool:
     named = read_registration(folder)
     if named is None or is_produced_folder(folder):
         return False
-    return (named.network_id, named.batch) == (registration.network_id, registration.batch)
+    # Release 0.8.0 names a version by its group.
+    is_same = named.batch == registration.batch or named.parts == registration.parts
+    return is_same and named.network_id == registration.network_id
 
 
 def claim_folder(folder: Path, registration: FolderRegistration) -> None:

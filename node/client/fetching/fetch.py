@@ -38,6 +38,7 @@ from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UnreachableError, UsageError
 from ..base.links import batch_link
+from ..base.versions import newer_version
 from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .data_set_files import claim_folder, holds_fetched, save_texts
@@ -114,6 +115,7 @@ async def fetch_and_remember(
                         folder, found, client, keeper, link=link, count=count, on_progress=on_progress
                     )
                 )
+            fetched = replace(fetched, newer_version=await newer_version(client, found.parts[0].id))
         except UnreachableError as error:
             if type(error) is UnreachableError:
                 error.advice = "run the command again to continue, or name another node with --api"
@@ -143,6 +145,8 @@ async def _refuse_withdrawn(folder: Path, batch: RegisteredBatch, client: NodeAp
             await _save_proof(folder / (OWN_PROOF if is_tree else PROOF_FILE), batch, client)
             advice = f"the proof file in {folder} now shows that, and you should delete the images there"
     reasons = "; ".join(reason.text for reason in batch.reasons)
+    if newer := await newer_version(client, batch.parts[0].id):
+        advice = "; ".join(filter(None, (advice, f"the node names a newer version: {newer.link}")))
     raise BatchWithdrawn(f"no image of batch {batch.id.hex()} is fetched, because {reasons}", advice=advice)
 
 
@@ -404,7 +408,8 @@ def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str
     header = batch.provenance.header
     yield from (reason.text for reason in batch.reasons)
     if len(batch.parts) < header.part_count:
-        yield f"this is part {header.part_index + 1} of {header.part_count}; the whole batch is {header.group.hex()}"
+        whole = "at its link" if batch.is_version else header.group.hex()
+        yield f"this is part {header.part_index + 1} of {header.part_count}; the whole batch is {whole}"
     for author in batch.authors[1:]:
         yield f"some parts were registered by another key: {author.hex()}"
     for names, text in (

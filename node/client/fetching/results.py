@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from ....consensus.audit.combine_registrations import Result
 from ..base.errors import ExitCode
+from ..base.versions import NewerVersion
 
 WRONG_FILE: Final = "the node sent another file than the registered one"
 
@@ -58,6 +59,8 @@ class FetchedBatch:
     """What the author calls the batch. It proves nothing."""
     network_from_link: bool = False
     """Whether the network, and so the author's name, is known only from a link."""
+    newer_version: NewerVersion | None = None
+    """The batch that replaces this one, on the node's word."""
     attachments: int | None = None
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
@@ -91,4 +94,5 @@ class FetchedBatch:
         content = {
             name: value.hex() if isinstance(value, bytes) else value for name, value in asdict(self).items()
         }
+        content["newer_version"] = self.newer_version and self.newer_version.to_json()
         return {"complete": self.is_complete, "images": self.images, **content, "path": str(self.path)}

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
 
+from ....consensus.audit.batch_versions import version_key
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import NotFoundError
 from ..base.responses import Fields
+from .withdrawal_targets import WithdrawalTarget
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
@@ -36,3 +40,31 @@ async def whole_batch_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
 async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[bytes, ...]:
     """Return the parts of the user's own registration of a group, or else those that the node knows."""
     return await in_thread(outbox.parts_of, group) or await registered_parts(client, group)
+
+
+async def target_parts(client: NodeApi, outbox: Outbox, target: WithdrawalTarget) -> tuple[bytes, ...]:
+    """Return all parts of a batch if the target of a withdrawal or an erasure is the whole batch. Otherwise none."""
+    if target.is_file:
+        return ()
+    if parts := await group_parts(client, outbox, target.digest):
+        return parts
+    if target.is_whole_batch or await is_split_version(client, target.digest):
+        return await whole_batch_parts(client, target.digest)
+    return ()
+
+
+async def is_split_version(client: NodeApi, part: bytes) -> bool:
+    """Return whether an id is that of one of several parts of a version, which its first part names as a whole."""
+    with suppress(NotFoundError):
+        header = (await client.statement(part)).content.get("batch")
+        if isinstance(header, dict) and header.get("part_count") != 1:
+            return bool(version_key(await clustering_details(client, header)))
+    return False
+
+
+async def clustering_details(client: NodeApi, header: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
+    """Return the details of the clustering stage that a batch's header names, as a node gives both in JSON."""
+    clustering = Fields.of("batch", header).optional_hash("clustering")
+    stage = None if clustering is None else (await client.statement(clustering)).content.get("payload")
+    details = stage.get("details") if isinstance(stage, dict) else None
+    return tuple((name, str(value)) for name, value in details.items()) if isinstance(details, dict) else ()

@@ -282,15 +282,26 @@ class SubmissionReceipt:
     """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
     has_earlier_model: bool = False
     """Whether the batch names a model that was already on the chain. An audit shows that model's terms."""
+    replaces: bytes | None = None
+    """The id of the first part of the batch that this one is a newer version of."""
+    is_version: bool = False
+    """Whether the batch has a predecessor or a file list."""
+    withdrawn: int = 0
+    """How many images of a published batch are withdrawn already, here or through an earlier batch."""
+    erased: int = 0
+    """How many others are erased already."""
     folder: FolderSummary | None = None
     """The paths and attachments that are public. None unless the folder was published as it is."""
 
     @property
     def batch(self) -> bytes | None:
-        """The id to fetch, audit or withdraw: that of the only part, or else `group`. None while a statement is missing."""
+        """The id to fetch, audit or withdraw: `group`, or that of the first part if it is alone or `is_version`.
+
+        It is None while a statement is missing.
+        """
         if self.missing:
             return None
-        return self.parts[0].id if len(self.parts) == 1 else self.group
+        return self.parts[0].id if len(self.parts) == 1 or self.is_version else self.group
 
     @property
     def upload(self) -> UploadResult:
@@ -344,4 +355,7 @@ class SubmissionReceipt:
             if self.folder is None
             else asdict(self.folder) | {"examples": list(self.folder.examples)},
             "link": self.link,
+            "replaces": None if self.replaces is None else self.replaces.hex(),
+            "withdrawn": self.withdrawn,
+            "erased": self.erased,
         }

@@ -23,7 +23,7 @@ def check_same_title(draft: Draft, earlier: str | None) -> None:
         how = "without a title" if earlier is None else f"with the title {earlier!r}"
         raise TitleFixedError(
             f"the images of {draft.source} were already submitted {how}, and a registration cannot be changed",
-            advice="to get its receipt, leave out --title, also when you produce the batch",
+            advice="to get its receipt, leave out --title, also when you produce the batch. For a new version with this title, add --replaces and its link",
         )
 
 

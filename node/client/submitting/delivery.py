@@ -18,6 +18,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.audit.batch_versions import version_key
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ..base.asyncio_bridge import in_thread
@@ -26,7 +27,7 @@ from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
 from .attachment_upload import PublishedFiles, send_folder, send_list
-from .batch_parts import registered_parts
+from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
     MISSING,
     Part,
@@ -40,7 +41,9 @@ from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
 from .pending_erasures import PendingErasures
+from .predecessor import UnknownPredecessorError, with_predecessor
 from .sequence_numbers import is_superseded, next_sequence, signing_lock
+from .shared_images import removed_images
 from .statement_signing import sign_now
 from .thumbnails_and_privacy_warnings import (
     ALREADY_PUBLIC,
@@ -125,6 +128,8 @@ class BatchDelivery:
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
+        self._removed: dict[int, tuple[int, int]] = {}
+        """For each part, how many of its images are already withdrawn, and how many erased."""
         self._link: str | None = None
         self._author_name: str | None = None
         self.receipt: SubmissionReceipt | None = None
@@ -149,6 +154,7 @@ class BatchDelivery:
             await self._client.status()
         ):
             self._warnings.append(OLD_NODE_PUBLISHES)
+        await self._find_predecessor()
         await self._check_title()
         is_finished = False
         try:
@@ -212,6 +218,22 @@ class BatchDelivery:
                     await sign_now(key, network, Kind.CANCEL, Cancel(note=""), sequence=sequence)
                 )
             await self._send_unless_superseded(statement)
+
+    async def _find_predecessor(self) -> None:
+        """Complete what the draft says about the batch that it replaces. A signed batch stays as it is."""
+        if self.draft.replaces is None:
+            return
+        is_signed = self._group.is_signed
+        try:
+            draft, warnings = await with_predecessor(self._client, self._outbox, self.draft, self._keys[0])
+        except UnknownPredecessorError:
+            if is_signed:
+                return
+            raise
+        self._warnings += warnings
+        if not is_signed:
+            await in_thread(self._group.keep_draft, draft)
+            self.draft = draft
 
     async def _check_title(self) -> None:
         """Refuse a title before its stage is published, if an earlier registration without it would be reused."""
@@ -346,6 +368,10 @@ class BatchDelivery:
             terms=self.draft.terms,
             folder=None if self._listed is None else self._listed.summary,
             has_earlier_model=self.draft.has_earlier_model,
+            replaces=self.draft.replaces,
+            is_version=bool(self.draft.version_key),
+            withdrawn=sum(count for count, _ in self._removed.values()),
+            erased=sum(count for _, count in self._removed.values()),
         )
         return self.receipt
 
@@ -400,6 +426,8 @@ class BatchDelivery:
         )
         if item.id is not None and (signed := self._group.statement(item.slot)) and signed.id == item.id:
             self._registered_by = signed.author
+        if item.id is not None and self.draft.path and self.draft.publication is Publication.PUBLISHED:
+            self._removed[part.index] = await removed_images(self._client, item.id)
 
     def _erased(self) -> dict[bytes, PendingErasures]:
         """Return the hashes of the files and parts that the user has erased, each with the set that records it."""
@@ -426,7 +454,8 @@ class BatchDelivery:
 
         `header` describes the new registration. The earlier one must make at least as much of the images
         public. It must also name the same random seed, because the images' watermarks are derived from that
-        seed, and a node uses it to find an image by its watermark.
+        seed, and a node uses it to find an image by its watermark. And it must be the same part of the same version,
+        since a part of another batch would leave a gap in this one.
         """
         from ....consensus.statement import ABSENT
 
@@ -435,10 +464,14 @@ class BatchDelivery:
         except NotFoundError:
             return False
         if not isinstance(batch, dict):  # it was pruned
-            return header.seed_commitment == ABSENT
+            return header.seed_commitment == ABSENT and not self.draft.version_key
         earlier, chosen = await publication_of(self._client, batch), self.draft.publication
         if earlier.openness > chosen.openness and not self._warnings:
             self._warnings.append(ALREADY_PUBLIC[earlier].format(names=f"batch {statement_id.hex()}"))
+        if (batch.get("group"), batch.get("part_index")) != (header.group.hex(), header.part_index):
+            return False
+        if version_key(await clustering_details(self._client, batch)) != self.draft.version_key:
+            return False
         has_seed = (
             header.seed_commitment == ABSENT or batch.get("seed_commitment") == header.seed_commitment.hex()
         )
@@ -646,6 +679,7 @@ class BatchDelivery:
             *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
         )
         is_repeat = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
+        is_repeat |= any(map(sum, self._removed.values()))
         if draft.publication is Publication.UNPUBLISHED:
             files = frozenset(self._group.records().file_hashes()) - erased
             sent = await send_references(
@@ -719,7 +753,7 @@ def _update(item: StatementProgress, status: StatementStatus) -> None:
 
 def add_resume_advice(error: ClientError) -> ClientError:
     """Note on an error that the batch is still saved on disk. If no other step must come first, advise resuming."""
-    if not isinstance(error, BatchWithdrawn | TitleFixedError):
+    if not isinstance(error, BatchWithdrawn | TitleFixedError | UnknownPredecessorError):
         error.add_note(KEPT_NOTE)
         error.advice = error.advice or RESUME_ADVICE
     return error

@@ -18,10 +18,11 @@ from ....consensus.withhold_or_erase_requests import Erasure
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
 from .attachment_erasure import attachment_warnings
-from .batch_parts import group_parts, whole_batch_parts
+from .batch_parts import target_parts
 from .key_rotation_lookup import predecessors
 from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures, WaitingImage
+from .shared_images import DEFAULT_GUARD, LossGuard
 from .statement_signing import status_if_held
 from .thumbnails_and_privacy_warnings import predates_erasure
 from .withdrawal_targets import (
@@ -60,7 +61,7 @@ class ErasureReceipt:
     """
     files: int
     warnings: tuple[str, ...]
-    """Warnings about files that will not be erased."""
+    """Warnings about files that will not be erased, and about other batches that lose images."""
     waiting: int = 0
     """How many more files were still in the outbox. They are never uploaded, and their erasure requests follow."""
 
@@ -81,6 +82,7 @@ async def erase(
     wait: int,
     timeout_seconds: float,
     queued: Sequence[WaitingImage] = (),
+    guard: LossGuard = DEFAULT_GUARD,
 ) -> ErasureReceipt:
     """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
 
@@ -120,6 +122,8 @@ async def erase(
     if not requests and not later:
         raise RefusedError(f"nothing was erased: {'; '.join(dict.fromkeys(warnings))}", advice=WHO_MAY)
     named = [(request.batch, request.record) for request in requests]
+    mined = [(request.batch, request.record) for request in requests if request in planned]
+    warnings += await guard.check(client, "erase", mined, is_image=all(at is not None for _, at in mined))
     warnings += await attachment_warnings(client, target, named, is_erasure=True)
     sent = await _send(client, author, requests, withheld)
     await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
@@ -220,9 +224,7 @@ async def _plan(
 
     `key` is the user's public key, or None if the user is an administrator and may erase any file.
     """
-    parts = () if target.is_file else await group_parts(client, outbox, target.digest)
-    if not parts and target.is_whole_batch:
-        parts = await whole_batch_parts(client, target.digest)
+    parts = await target_parts(client, outbox, target)
     try:
         claims = [] if parts else await claims_of(client, target)
     except NotFoundError as error:

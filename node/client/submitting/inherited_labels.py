@@ -10,10 +10,12 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from ....consensus.audit.batch_versions import predecessor_in
 from ....media.dataset.attachments import AttachmentKind, RecordedFile
 from ....media.dataset.title import title_in
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
+from .batch_parts import all_parts
 from .batch_splitting_and_receipts import split
 from .key_rotation_lookup import predecessors, stolen_since
 from .label_upload import labels_at_node, state_of
@@ -46,7 +48,7 @@ async def keys_back_to_author(client: NodeApi, folder: BatchFolder, draft: Draft
 
 
 async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draft) -> bool:
-    """Return whether a registration has the draft's labels and title, and is neither disputed nor withdrawn."""
+    """Return whether a registration has the draft's files, title and predecessor, and is neither disputed nor withdrawn."""
     status = await client.statement(part)
     clustering = (status.content.get("batch") or {}).get("clustering")
     if status.height is None or not isinstance(clustering, str):
@@ -57,7 +59,10 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
         return False
     if RecordedFile.in_stage(details) != draft.published_labels:
         return False
-    if draft.title not in {None, title_in(details)}:
+    replaced = () if draft.replaces is None else await all_parts(client, draft.replaces)
+    if draft.title not in {None, title_in(details)} or predecessor_in(details) != next(
+        iter(replaced), draft.replaces
+    ):
         return False
     since = await stolen_since(client, author)
     if since is not None and since <= status.height:

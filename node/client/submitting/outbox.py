@@ -31,6 +31,7 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.audit.batch_versions import predecessor_in, version_key
 from ....consensus.audit.model_terms import image_terms, model_terms
 from ....consensus.base.errors import DecodeError
 from ....consensus.enums_and_permissions import StageType
@@ -146,6 +147,21 @@ class Draft:
     @property
     def title(self) -> str | None:
         return title_in(self._details(self.clustering))
+
+    @property
+    def batch_details(self) -> tuple[tuple[str, str], ...]:
+        """The details of the clustering stage, which describe the batch as a whole."""
+        return tuple(self._details(self.clustering))
+
+    @property
+    def replaces(self) -> bytes | None:
+        """The id of the batch that this one is a newer version of, if any."""
+        return predecessor_in(self.batch_details)
+
+    @property
+    def version_key(self) -> str:
+        """What tells this batch from other versions of the same images. It is empty for a plain batch."""
+        return version_key(self.batch_details)
 
     @property
     def has_earlier_model(self) -> bool:
@@ -345,12 +361,16 @@ class Outbox:
         """Return the ids of the statements into which a large batch was split.
 
         `group_id` is the id of the whole batch, as shown on its receipt. The result is empty
-        unless the submission was completed from this outbox.
+        unless the submission was completed from this outbox. A version does not go by its group's id.
         """
         for group in reversed(self.groups()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
                 receipt = group.receipt()
-                if receipt is not None and receipt["group"] == group_id.hex():
+                if (
+                    receipt is not None
+                    and receipt["group"] == group_id.hex()
+                    and not group.draft().version_key
+                ):
                     return tuple(map(bytes.fromhex, receipt["batches"])) if receipt["complete"] else ()
         return ()
 
@@ -411,14 +431,14 @@ def _seeds_of(draft: Draft) -> bytes:
 def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     """Return the name of a batch's folder in the outbox, such that submitting it again leads to the same folder.
 
-    The name is a hash of the author, the image hashes, the privacy level, the network if known, and any
-    `seeds`.
+    The name is a hash of the author, the image hashes, the privacy level, the network if known, the
+    predecessor and the file list, and any `seeds`.
     """
     from ....consensus.base.hashing import sha256
 
     openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
     parts = draft.author + sha256(records.packed) + bytes([openness]) + (draft.network or b"")
-    return sha256(parts + seeds)[:NAME_BYTES].hex()
+    return sha256(parts + draft.version_key.encode() + seeds)[:NAME_BYTES].hex()
 
 
 class OutboxBatch:
@@ -442,6 +462,8 @@ class OutboxBatch:
         receipt = self.receipt()
         if receipt is None or not receipt["complete"]:
             return None
+        if receipt.get("batch"):
+            return str(receipt["batch"])
         return str(receipt["batches"][0] if len(receipt["batches"]) == 1 else receipt["group"])
 
     @property
@@ -494,6 +516,10 @@ class OutboxBatch:
         """Record in the saved batch.json which network the batch is submitted to."""
         content = {**self.draft().to_json(), "network": network.hex()}
         write_durably(self.path / "batch.json", _encode(content))
+
+    def keep_draft(self, draft: Draft) -> None:
+        """Replace the description of a batch that is not signed yet."""
+        write_durably(self.path / "batch.json", _encode(draft.to_json()))
 
     def statement(self, slot: str) -> Statement | None:
         """Load one of the batch's signed statements, by a name such as `part-0000`; None if it is not signed yet."""

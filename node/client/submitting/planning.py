@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
+from ....consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
 from ..base.errors import UsageError
 from .batch_splitting_and_receipts import make_draft, records_per_part, split
 
@@ -32,6 +33,7 @@ class DraftOptions(TypedDict, total=False):
     upload: bool
     model: Model | str | None
     title: str | None
+    replaces: bytes | None
     terms: str | None
 
 
@@ -62,6 +64,8 @@ class BatchPlan:
     """The files that would not be submitted."""
     warnings: tuple[str, ...]
     title: str | None = None
+    replaces: str | None = None
+    """The id of the batch that this one would replace, in hex."""
     terms: str | None = None
     folder: FolderSummary | None = None
     """The paths and attachments that would become public. None unless the folder is published as it is."""
@@ -123,6 +127,7 @@ def draft_batch(
     upload: bool = True,
     model: Model | str | None = None,
     title: str | None = None,
+    replaces: bytes | None = None,
     terms: str | None = None,
 ) -> tuple[BatchFolder, Draft]:
     """Apply the submitter's options, such as the generator's name and the privacy level, to a batch of images.
@@ -135,12 +140,16 @@ def draft_batch(
     from ..batch.apply_privacy_level import apply_publication
     from ..batch.attach_model import with_model
     from ..batch.attach_terms import with_terms
-    from ..batch.attach_title import with_title
+    from ..batch.attach_title import with_details, with_title
 
     folder = with_title(
         with_terms(with_model(folder, None if model is None else Model.of(model)), terms), title
     )
     folder = _with_file_list(folder, is_withheld=private or encrypt or unpublished or not folder.public)
+    if replaces is not None:  # `predecessor.with_predecessor` corrects both details
+        folder = with_details(
+            folder, {REPLACES_DETAIL: replaces.hex(), NUMBER_DETAIL: "2"}, option="--replaces"
+        )
     folder = apply_publication(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
     return folder, make_draft(
         folder,
@@ -197,6 +206,7 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         left_out=tuple(folder.omitted),
         warnings=folder.warnings,
         title=draft.title,
+        replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,
         folder=None if folder.file_list is None else FileList.of(folder.file_list).summary(),
     )

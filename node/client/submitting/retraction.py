@@ -12,8 +12,9 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import Retract
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import RefusedError, UsageError
-from .batch_parts import group_parts, whole_batch_parts
+from .batch_parts import target_parts
 from .lost_batches import note_withdrawal
+from .shared_images import DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
@@ -24,12 +25,19 @@ if TYPE_CHECKING:
 
 
 async def plan_retractions(
-    client: NodeApi, outbox: Outbox, target: WithdrawalTarget, *, key: bytes, record: int | None, reason: str
+    client: NodeApi,
+    outbox: Outbox,
+    target: WithdrawalTarget,
+    *,
+    key: bytes,
+    record: int | None,
+    reason: str,
+    guard: LossGuard = DEFAULT_GUARD,
 ) -> list[Retract]:
     """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one."""
-    parts = () if target.is_file else await group_parts(client, outbox, target.digest)
-    if not parts and target.is_whole_batch:
-        parts = await whole_batch_parts(client, target.digest)
+    parts, is_image = await target_parts(client, outbox, target), False
+    if record is not None and target.digest in parts and not target.is_whole_batch:
+        parts = (target.digest,)
     if len(parts) > 1 and record is not None:
         raise UsageError(
             f"--record counts within a part, and this batch has {len(parts)} parts",
@@ -37,8 +45,10 @@ async def plan_retractions(
         )
     if not parts:
         named, record = await find_retracted(client, target, key=key, record=record)
-        parts = (named,)
-    return [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
+        parts, is_image = (named,), named != target.digest
+    payloads = [await draft_retraction(client, outbox, part, record=record, reason=reason) for part in parts]
+    await guard.check(client, "withdraw", [(part, record) for part in parts], is_image=is_image)
+    return payloads
 
 
 async def send_retractions(

@@ -26,6 +26,7 @@ from .file_upload import max_file_bytes
 from .key_rotation_lookup import predecessors
 from .lost_batches import in_signed_order, is_final, is_lost, lost_batches, reopen_lost
 from .planning import DraftOptions, draft_batch
+from .predecessor import UnknownPredecessorError
 from .produced_batch_checks import check_produced_batch
 from .resending import resend_in_order
 from .upload_result import UploadResult
@@ -142,6 +143,14 @@ class Submitter:
                 return await self._run(delivery, group, wait)
         except TitleFixedError:
             group.drop()  # nothing of it is signed, and it can never be sent
+            raise
+        except UnknownPredecessorError as error:
+            if folder is None:
+                error.advice = (
+                    f"run `facechain outbox drop {group.path.name}`, and submit the batch with the right link"
+                )
+            else:
+                group.drop()
             raise
         except ModelWithdrawnError as error:
             if folder is not None and group.statement("part-0000") is None:

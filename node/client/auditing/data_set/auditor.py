@@ -197,7 +197,7 @@ class Auditor(AuditOptions):
                     there.node, folder, trusted=there.trusted, keeper=there.keeper
                 )
             # The folder's files can name the fetched batch and still lead to another one.
-            if batch.id == source.batch:
+            if source.batch in {batch.id, batch.plain_id}:
                 return folder, batch, source
         batch = await find_folder_batch(trust.node, folder, trusted=trust.trusted, keeper=trust.keeper)
         return folder, batch, None

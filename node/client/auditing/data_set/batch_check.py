@@ -21,6 +21,7 @@ from .....media.dataset.card_check import check_card
 from .....media.dataset.layout import IMAGES
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import CheckFailedError, ClientError
+from ...base.versions import newer_version
 from ..image.audit import Audit
 from ..image.bulk_audit import Audited, ImageProblem
 from ..image.bulk_inputs import AuditInput
@@ -59,7 +60,8 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
         files = await in_thread(partial(BatchMatcher, folder, batch, subset=options.subset))
         await files.find_published_labels(options.trust.client)
     with Regenerator(options.trust.client, options.policy) as regenerator:
-        return await _BatchCheck(options, batch, regenerator, files).run()
+        found = await _BatchCheck(options, batch, regenerator, files).run()
+    return replace(found, newer_version=await newer_version(options.trust.client, batch.parts[0].id))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -77,7 +77,8 @@ async def read_registered_batch(
 ) -> RegisteredBatch:
     """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
 
-    A part's id means that part alone, unless `whole` is set. The caller must look at the batch's `result`, which says
+    A part's id means that part alone, unless `whole` is set or it is the id of a version.
+    The caller must look at the batch's `result`, which says
     whether its chain is the trusted one and whether it was withdrawn.
 
     Raises:
@@ -102,6 +103,9 @@ async def read_registered_batch(
         ) from error
     if keeper is not None:
         await in_thread(keeper.remember, found.seen)
+    header = found.provenance.header
+    if batch == found.id and found.is_version and header.part_index == 0 and len(ids) < header.part_count:
+        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,9 +16,11 @@ from .....consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
+from .....consensus.audit.batch_versions import version_key
 from .....consensus.audit.combine_registrations import Result, result_of
 from .....consensus.audit.judgement import TrustAnchors
 from .....consensus.base.errors import ConsensusError, DecodeError
+from .....consensus.payloads import Stage
 from .....media.dataset.forms import holds_many
 from .....media.dataset.reader import open_data_set
 from .....media.files.file_sources import read_path
@@ -123,7 +126,14 @@ def named_by(evidence: BatchEvidence) -> tuple[bytes, bytes] | None:
     genesis, statement = genesis_of(first), first.batch.statement
     if genesis is None or statement.header.batch is None:
         return None
-    return statement.id if len(evidence.parts) == 1 else statement.header.batch.group, genesis.network_id
+    is_version = False
+    for stage in (proof.statement for proof in first.statements):
+        if stage.id == statement.header.batch.clustering:
+            with suppress(DecodeError):
+                is_version = bool(version_key(Stage.decode(stage.payload).details))
+    return statement.id if len(
+        evidence.parts
+    ) == 1 or is_version else statement.header.batch.group, genesis.network_id
 
 
 def merge_proofs(

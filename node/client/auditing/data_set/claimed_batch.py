@@ -67,14 +67,15 @@ async def find_folder_batch(
 def is_fetched_part(folder: Contents, part: bytes) -> bool:
     """Return whether a folder was fetched by the id of `part`, and so does not claim to hold the other parts."""
     named, is_produced = named_in(folder), folder.location is not None and folder.location.is_produced
-    return named is not None and named.batch == part and not is_produced
+    return named is not None and named.batch == part and len(named.parts) == 1 and not is_produced
 
 
 def is_misnamed(folder: Contents, batch: RegisteredBatch) -> bool:
     """Return whether a folder's registration file names another batch, network or author."""
     named = named_in(folder)
     return named is not None and not (
-        (named.batch, named.network_id) == (batch.id, batch.provenance.network_id)
+        named.batch in {batch.id, batch.plain_id}
+        and named.network_id == batch.provenance.network_id
         and named.author in batch.authors
     )
 

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from .....consensus.audit.batch_evidence import RegisteredBatch
     from .....media.dataset.card_check import CardCheck
+    from ...base.versions import NewerVersion
     from ..image.regeneration_result import Reproduction
     from ..trust.fetched_batches import BatchSource
     from .label_comparison import LabelCheck
@@ -114,6 +115,8 @@ class BatchAudit:
     """Why files are foreign, unreadable or not checked, with the next step, by their paths."""
     attachments: int | None = None
     """In a folder with a file list, how many attachments have their listed hashes. Nothing else is known of them."""
+    newer_version: NewerVersion | None = None
+    """The batch that replaces this one, on the node's word. It does not affect the result."""
     why_not_exact: str | None = "no files were compared"
     """The first way in which the folder differs from what `fetch` writes, or None if it is exact."""
     added: tuple[str, ...] = ()

@@ -1,0 +1,100 @@
+"""Finds the batch that a submission replaces, and gives the new version its number.
+
+A folder or the outbox may have the predecessor's id as the user gave it, since writing them needs no node. Before
+anything is signed, that becomes the id of the predecessor's first part. The node's answers are not verified.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL, version_number
+from ....media.dataset.link import BatchLink, is_web_address
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import NotFoundError, UnreachableError, UsageError
+from ..base.links import linked_batch_id, read_batch_id, read_link
+from ..base.responses import Fields, Receipt
+from ..base.versions import versions_of
+from .batch_parts import all_parts, clustering_details
+from .key_rotation_lookup import predecessors
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+    from .outbox import Draft, Outbox
+
+
+class UnknownPredecessorError(UsageError):
+    """The node does not know the batch that a submission is to replace."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Predecessor:
+    """The batch that a submission replaces."""
+
+    first_part: bytes
+    author: bytes
+    number: int
+
+
+async def replaced_id(client: NodeApi, outbox: Outbox, given: BatchLink | bytes | str) -> bytes:
+    """Return the id in a link, or complete an id. The link's own node is never asked.
+
+    Raises:
+        UsageError: the text is neither, the link is for another network, or the node has no such batch.
+    """
+    if isinstance(given, str) and is_web_address(given):
+        given = read_link(given)
+    batch = given.batch if isinstance(given, BatchLink) else await read_batch_id(client, given)
+    with suppress(UnreachableError):  # the batch can still go into the outbox
+        if isinstance(given, BatchLink):
+            await linked_batch_id(client, given)
+        await find_predecessor(client, outbox, batch)
+    return batch
+
+
+async def find_predecessor(client: NodeApi, outbox: Outbox, batch: bytes) -> Predecessor:
+    """Look a batch up by the id of its group or of a part. Raises UnknownPredecessorError."""
+    parts = await all_parts(client, batch) or await in_thread(outbox.parts_of, batch) or (batch,)
+    with suppress(NotFoundError):
+        status = await client.statement(parts[0])
+        header = status.content.get("batch")
+        if (
+            isinstance(header, dict)
+            and header.get("part_index") == 0
+            and status.receipt is not Receipt.REFUSED
+        ):
+            author = Fields.of("statement", status.content).hash("author")
+            number = version_number(await clustering_details(client, header))
+            return Predecessor(first_part=parts[0], author=author, number=number)
+        if header is None:  # it may have been pruned
+            found = await versions_of(client, parts[0])
+            return Predecessor(
+                first_part=parts[0], author=found.hash("author"), number=found.number("version")
+            )
+    raise UnknownPredecessorError(
+        f"the node at {client.api} has no batch {batch.hex()} to replace",
+        advice="give --replaces the link of the earlier version, which `facechain list` finds",
+    )
+
+
+async def with_predecessor(
+    client: NodeApi, outbox: Outbox, draft: Draft, key: bytes
+) -> tuple[Draft, tuple[str, ...]]:
+    """Return a draft as `key` is to sign it, and a warning if its claim will not count. Raises UnknownPredecessorError."""
+    if draft.replaces is None:
+        return draft, ()
+    found = await find_predecessor(client, outbox, draft.replaces)
+    counts = key == found.author or found.author in await predecessors(client, key)
+    added = {REPLACES_DETAIL: found.first_part.hex(), NUMBER_DETAIL: str(found.number + 1 if counts else 1)}
+    details = tuple(sorted((dict(draft.batch_details) | added).items()))
+    stages = tuple(
+        replace(stage, details=details) if stage.label == draft.clustering else stage
+        for stage in draft.stages
+    )
+    warning = (
+        f"the batch that this one replaces was registered by another key, {found.author.hex()}, so it will not lead "
+        "to this one. Only that key or its successor can publish a newer version"
+    )
+    return replace(draft, stages=stages), () if counts else (warning,)

@@ -1,0 +1,107 @@
+"""Tells an author about images that several batches share, because withdrawing or erasing one removes it from all.
+
+These checks guard against the author's own mistakes, and therefore take the node's word.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Literal
+
+from ....media.dataset.title import safe_title
+from ..base.errors import ClientError, NotFoundError, RefusedError
+from ..base.responses import Fields
+from ..base.versions import versions_of
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+
+BATCHES_NAMED_MAX: Final = 20
+
+Action = Literal["withdraw", "erase"]
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LossGuard:
+    """Names the author's other batches that a withdrawal or an erasure takes images from."""
+
+    force: bool = False
+    """Whether to go on although the target is a version that was replaced."""
+    on_warning: Callable[[str], object] = _log.warning
+
+    async def check(
+        self, client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]], *, is_image: bool
+    ) -> list[str]:
+        """Pass the warnings to `on_warning`, and return them. Each target is a part and a position, or None for all.
+
+        A user who names an image (`is_image`) wants it gone from every version, and is not refused.
+
+        Raises:
+            RefusedError: the target is a replaced version, and other batches would lose images.
+        """
+        losses, is_pruned = await _losses(client, action, targets)
+        warnings = _sentences(losses)
+        is_replaced = any(loss.content.get("waits_to_replace") for loss in losses)
+        if (losses or is_pruned) and not is_image:
+            with suppress(NotFoundError):
+                is_replaced |= (await versions_of(client, targets[0][0])).flag("replaced")
+        if is_pruned and is_replaced:
+            warnings.append(
+                "the node has pruned this batch, and cannot tell which images the newer version shares"
+            )
+        if is_replaced and not (is_image or self.force):
+            raise RefusedError(
+                f"this batch was replaced by a newer version, and other batches need its images: {'; '.join(warnings)}",
+                advice=f"leave it as it is, since its link leads readers to the newer version. To {action} only "
+                f"some images, name each one's file. To {action} it anyway, add --force",
+            )
+        for warning in warnings:
+            self.on_warning(warning)
+        return warnings
+
+
+DEFAULT_GUARD: Final = LossGuard()
+
+
+async def _losses(
+    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]]
+) -> tuple[list[Fields], bool]:
+    """Return the node's entries for all targets, and whether it has pruned any target."""
+    losses, is_pruned = [], False
+    for part, record in targets:
+        query = {"action": action} | ({} if record is None else {"record": str(record)})
+        try:
+            answer = await client.get(f"/v1/batches/{part.hex()}/losses", query)
+            losses += Fields.of("losses", answer).objects("batches")
+        except NotFoundError as error:  # also for a stage, and from a node of release 0.8.0
+            is_pruned |= error.message.startswith("evidence-unavailable")
+    return losses, is_pruned
+
+
+def _sentences(losses: Sequence[Fields]) -> list[str]:
+    counts = Counter[str]()
+    for loss in losses:
+        batch, title = loss.hash("id").hex(), safe_title(loss.optional_text("title") or "")
+        counts[batch if title is None else f'{batch} ("{title}")'] += loss.number("images")
+    sentences = [
+        f"batch {name} would lose {count:,} image{'' if count == 1 else 's'}"
+        for name, count in counts.most_common(BATCHES_NAMED_MAX)
+    ]
+    if len(counts) > BATCHES_NAMED_MAX:
+        sentences.append(f"{len(counts):,} batches would lose images in all")
+    return sentences
+
+
+async def removed_images(client: NodeApi, part: bytes) -> tuple[int, int]:
+    """Return how many images of a submitted part are withdrawn, and how many others are erased. No answer means none."""
+    with suppress(ClientError):
+        answer = Fields.of("withdrawals", await client.get(f"/v1/batches/{part.hex()}/withdrawals"))
+        withdrawn = set(answer.numbers("withdrawn"))
+        return len(withdrawn), len(set(answer.numbers("erased")) - withdrawn)
+    return 0, 0

@@ -1,0 +1,265 @@
+"""A second version of a data set: `--replaces`, its link, what the old link says, and the guards of its images."""
+
+import io
+import json
+import shutil
+import zipfile
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.consensus.enums_and_permissions import Role
+from facechain.node.client import NodeClient, RefusedError
+from facechain.node.keys.keystore import Keystore
+from facechain.node.maintenance import prune
+from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER
+from support.commands import failure, output, report
+from support.portrait_batches import checkpoint, put
+from support.statements import revoke, rotation
+from support.submitting import submit
+
+AS_AUTHOR = ("--key", "sam", "--wait", "1")
+RETRACT, ERASE = ("retract", "--reason", "outdated"), ("erase",)
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder(tmp_path, monkeypatch, keeper):
+    monkeypatch.chdir(tmp_path)
+
+
+def faces(*numbers):
+    """Write a folder of images. Numbers with the same tens have the same size, and so form one part."""
+    folder = Path("faces-" + "-".join(map(str, numbers)))
+    folder.mkdir(exist_ok=True)
+    for number in numbers:
+        Image.new("RGB", (32 + number // 10, 32), (number, 8, 7)).save(folder / f"{number:02}.png")
+    return folder
+
+
+@pytest.fixture
+def publish(capsys):
+    def send(folder, title, replaces=None, *more):
+        named = () if replaces is None else ("--replaces", replaces["link"])
+        return output(capsys, *submit(folder, "--title", title, *named, *more))
+
+    return send
+
+
+def get(url):
+    with urlopen(url) as answer:
+        return answer.read()
+
+
+def later(node, receipt):
+    versions = json.loads(get(f"{node.url}/v1/batches/{receipt['batch']}/versions"))
+    return [item["title"] for item in versions["later"]]
+
+
+@pytest.mark.parametrize("numbers", [(1, 2), (1, 2, 10)], ids=["one-part", "two-parts"])
+def test_identical_images_get_a_link_for_each_version(publish, keeper, capsys, data_dir, numbers):
+    folder = faces(*numbers)
+    first = publish(folder, "One")
+    second = publish(folder, "Two", first)
+    third = publish(folder, "Three", second)
+    checkpoint(keeper)
+    for number, receipt in enumerate((first, second, third), 1):
+        assert (receipt["batch"] in receipt["link"], receipt["warnings"]) == (True, [])
+        fetched = output(capsys, "fetch", receipt["batch"][:12])
+        assert (fetched["title"], fetched["images"]) == (receipt["title"], len(numbers))
+        saved = Path(fetched["path"], "croissant.json").read_bytes()
+        described = json.loads(saved)
+        assert (described["url"], described["version"]) == (receipt["link"], f"{number}.0.0")
+        assert receipt["link"] in described["citeAs"]
+        with zipfile.ZipFile(
+            io.BytesIO(get(f"{keeper.url}/v1/batches/{receipt['batch']}/dataset.zip"))
+        ) as zipped:
+            assert zipped.read("croissant.json") == saved
+    listed = output(capsys, "list")["data_sets"]
+    assert [(item["link"], item["replaced_by"]) for item in listed] == [
+        (third["link"], None),
+        (second["link"], third["batch"]),
+        (first["link"], third["batch"]),
+    ]
+    for _ in ("with the outbox", "without it"):
+        assert publish(folder, "Two", first)["batches"] == second["batches"]
+        assert publish(folder, "One")["link"] == first["link"]
+        shutil.rmtree(data_dir / "outbox")
+
+
+def test_stranger_with_the_link_verifies_a_version_of_several_parts(publish, keeper, capsys, monkeypatch):
+    second = publish(faces(1, 10), "Two", publish(faces(1, 10), "One"))
+    checkpoint(keeper)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", "stranger")
+    output(capsys, "fetch", second["link"])
+    for command in ("verify", "audit"):
+        assert run([command, "two"]) == 0
+        assert "Caution" not in report(capsys)
+
+
+def test_old_link_names_the_newer_version_with_unchanged_exit_codes(publish, keeper, capsys):
+    first = publish(faces(1, 2), "One")
+    second = publish(faces(2, 3), "<b>Two", first)
+    stage = json.loads(get(f"{keeper.url}/v1/statements/{second['stages'][-1]['id']}"))["payload"]
+    assert (stage["details"]["replaces"], stage["inputs"]) == (first["batch"], [])
+    for command in (["fetch", first["link"]], ["audit", first["link"]], ["audit", "one", "--verbose"]):
+        assert run(command) == 0
+        assert second["link"] in capsys.readouterr().out
+    assert run(["list"]) == 0
+    assert f'REPLACED by {second["batch"][:12]}: "One"' in report(capsys)
+    top = get(first["link"]).decode().partition('id="images"')[0]
+    assert (second["batch"] in top, "&lt;b&gt;Two" in top) == (True, True)
+    assert first["batch"] in get(second["link"]).decode()
+    output(capsys, *RETRACT, first["link"], *AS_AUTHOR, "--force")
+    code, said = failure(capsys, "fetch", first["link"])
+    assert (code, second["link"] in said) == (7, True)
+
+
+def test_batch_that_shares_a_whole_part_with_another_is_complete(publish, capsys):
+    publish(faces(1, 10), "One")
+    assert output(capsys, "fetch", publish(faces(1, 11), "Two")["link"])["images"] == 2
+
+
+def test_claim_counts_from_a_successor_until_it_is_disputed_and_never_from_another_key(
+    publish, keeper, data_dir
+):
+    Keystore(data_dir / "keys").add("other", PRODUCER, None)
+    first = publish(faces(1), "One")
+    (warning,) = publish(faces(2), "Foreign", first, "--key", "other")["warnings"]
+    assert ("another key" in warning, later(keeper, first)) == (True, [])
+    rotated = rotation(SUBMITTER, STRANGER, keeper.genesis.network_id)
+    keeper._call(keeper.node.submit([keeper.node.sign(SUBMITTER, rotated, sequence=2)]))
+    second = publish(faces(3), "Two", first, "--key", "stranger", "--wait", "1")
+    assert (second["warnings"], later(keeper, first)) == ([], ["Two"])
+    put(keeper, revoke(Role.SUBMITTER, STRANGER, suspect_since=second["parts"][0]["height"]), key=ADMIN)
+    assert later(keeper, first) == []
+
+
+def test_withdrawn_version_does_not_count_but_leads_on(publish, keeper, capsys):
+    folder = faces(1, 10)
+    first = publish(folder, "One")
+    second = publish(folder, "Two", first)
+    publish(folder, "Three", second)
+    # The first version decides for these images, so nothing is lost and nothing is refused.
+    assert len(output(capsys, *RETRACT, second["batch"], *AS_AUTHOR)["statements"]) == 2
+    assert later(keeper, first) == ["Three"]
+
+
+@pytest.mark.parametrize("is_mined", [True, False])
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+def test_replaced_version_is_not_removed_without_force(publish, keeper, capsys, command, is_mined):
+    first = publish(faces(1, 2, 10), "One")
+    keeper.node.blocks_after_submit = int(is_mined)
+    second = publish(faces(1, 2, 10), "Two", first)
+    keeper.node.blocks_after_submit, loss = 1, f'{second["batch"]} ("Two") would lose 3 images'
+    code, said = failure(capsys, *command, first["link"], *AS_AUTHOR)
+    assert (code, loss in said, "--force" in said) == (5, True, True)
+    assert run([*command, first["link"], *AS_AUTHOR, "--force"]) == 0
+    assert capsys.readouterr().err.count(loss) == 1
+    assert [item["available_images"] for item in output(capsys, "list")["data_sets"]] == [0, 0]
+    assert b"dataset.zip" not in get(second["link"])
+
+
+@pytest.mark.parametrize("command", [RETRACT, ERASE])
+def test_one_image_and_a_batch_that_was_not_replaced_go_with_a_warning(publish, capsys, command):
+    first = publish(faces(1, 2), "One")
+    second = publish(faces(2, 3, 4), "Two", first)
+    publish(faces(3, 4, 5), "Other")
+    for target, loss in (
+        ("faces-1-2/02.png", '"Two") would lose 1'),
+        (second["link"], '"Other") would lose 2'),
+    ):
+        assert run([*command, target, *AS_AUTHOR]) == 0
+        said = capsys.readouterr().err
+        assert (loss in said, said.count("would lose")) == (True, 1)
+
+
+@pytest.mark.parametrize("blocks", [0, 1])
+@pytest.mark.parametrize("command, state", [(RETRACT, "withdrawn"), (ERASE, "erased")])
+def test_submit_counts_the_images_that_are_gone(publish, keeper, capsys, *, command, state, blocks):
+    output(capsys, *command, publish(faces(1, 2), "One")["link"], *AS_AUTHOR)
+    keeper.node.blocks_after_submit = blocks
+    receipt = publish(faces(1, 2, 3), "Some")
+    assert (receipt[state], "failed" in receipt["objects"]) == (2, False)
+    assert run(submit(faces(2), "--wait", str(blocks))) == 0
+    said = report(capsys)
+    assert ("PUBLISHED" in said, f"{state} already" in said, "nobody can fetch" in said) == (
+        False,
+        True,
+        True,
+    )
+
+
+def test_wrong_predecessor_is_refused_before_anything_is_signed(publish, keeper, capsys):
+    first, network = publish(faces(1), "One"), keeper.genesis.network_id.hex()
+    for wrong, cause in (
+        (first["link"].replace(network, "0" * 64), "is for network"),
+        ("0" * 64, "has no batch"),
+        (first["stages"][0]["id"], "has no batch"),
+    ):
+        code, said = failure(capsys, *submit(faces(2), "--replaces", wrong))
+        assert (code, cause in said) == (3, True)
+    assert output(capsys, "list")["total"] == 1
+
+
+def test_version_waits_in_the_outbox_while_the_node_is_down(publish, keeper, capsys, silent):
+    first = publish(faces(1, 10), "One")
+    failure(capsys, *submit(faces(1, 10), "--title", "Two", "--replaces", first["link"], "--api", silent))
+    resumed = output(capsys, "submit", "--resume")["receipts"][-1]
+    assert later(keeper, first) == ["Two"]
+    assert publish(faces(1, 10), "Two", first)["link"] == resumed["link"]
+
+
+def test_produced_folder_remembers_its_predecessor(publish, keeper, capsys, monkeypatch):
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    first = publish(faces(1), "One")
+    making = ("produce", "--count", "2", "--cluster-by", "pixels", "--key", "sam", "--title", "Two")
+    assert failure(capsys, *making, "--replaces", first["link"], "--batches", "2")[0] == 3
+    link = output(capsys, *making, "--replaces", first["link"])["link"]
+    assert output(capsys, *submit(Path("two")))["link"] == link
+    assert (later(keeper, first), run(["audit", "two"])) == (["Two"], 0)
+
+
+def test_python_client_replaces_and_guards_also_a_pruned_batch(keeper):
+    with NodeClient(keeper.url) as client:
+        first = client.submit(faces(1, 2), key=SUBMITTER)
+        assert client.dry_run(faces(2), replaces=first.link).replaces == first.batch.hex()
+        second = client.submit(faces(2), key=SUBMITTER, replaces=first.link)
+        assert client.fetch(first.batch).newer_version.link == second.link
+        with pytest.raises(RefusedError, match="would lose 1 image"):
+            client.erase(first.batch, key=SUBMITTER)
+        keeper.seal(3)
+        prune.prune_store(keeper.node.chain.store, 1)
+        third = client.submit(faces(3), key=SUBMITTER, replaces=second.batch)
+        assert [(item.version, item.replaced_by) for item in client.data_sets().data_sets] == [
+            (3, None),
+            (2, third.batch),
+            (None, third.batch),
+        ]
+        assert client.retract(first.batch, key=SUBMITTER, reason="", force=True, wait=1).confirmations
+
+
+def test_another_table_or_name_gives_another_link(publish, capsys):
+    folder, links = faces(1, 10), {}
+    plain = publish(folder, "One")["link"]
+    for name, text in (("a.csv", "1"), ("a.csv", "2"), ("b.csv", "2")):
+        (folder / name).write_text(text)
+        links[name, text] = publish(folder, "One", None, "--publish-folder")["link"]
+        assert publish(folder, "One", None, "--publish-folder")["link"] == links[name, text]
+        (folder / name).unlink()
+    for (name, text), link in links.items():
+        assert Path(output(capsys, "fetch", link)["path"], name).read_text() == text
+    assert Path(output(capsys, "fetch", plain)["path"], "images").is_dir()
+
+
+def test_page_shows_the_readme_and_the_paths_as_text_until_they_are_erased(publish, capsys):
+    folder = faces(1, 10)
+    (folder / "README.md").write_text("<script>Our faces</script>")
+    link = publish(folder, "One", None, "--publish-folder")["link"]
+    texts = ["01.png", "10.png", "&lt;script&gt;Our faces", "README.md"]
+    assert [text for text in texts if text in get(link).decode()] == texts
+    for target, left in ((str(folder / "01.png"), texts[1:]), (link, [])):
+        output(capsys, *ERASE, target, *AS_AUTHOR)
+        assert [text for text in texts if text in get(link).decode()] == left
