@@ -140,7 +140,7 @@ def _brief_reason(found: BatchAudit) -> str | None:
 
 def _list_lines(found: BatchAudit) -> Iterator[str]:
     """Yield what a file list confirms."""
-    if found.attachments is not None and not (found.problems or found.is_subset):
+    if found.attachments is not None and not (found.problems or found.is_subset or found.not_checked):
         yield "Unchanged: every file has the path and the bytes that the author signed."
     if count := found.attachments:
         which = "1 attachment was" if count == 1 else f"{count:,} attachments were"

@@ -83,11 +83,17 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
 
 def _erase_attachments(target: str, signing: Signing) -> None:
     from ...node.client.submitting.attachment_erasure import erase_attachments
+    from ...node.client.submitting.outbox import Outbox
 
     wanted, author = signing.read_target(target), signing.author()
     status = signing.ask(
         lambda client: erase_attachments(
-            client, author, wanted, wait=signing.wait, timeout_seconds=signing.timeout
+            client,
+            Outbox.of(signing.data_dir),
+            author,
+            wanted,
+            wait=signing.wait,
+            timeout_seconds=signing.timeout,
         )
     )
     effect = "Each node deletes the batch's file list, attachments and labels when it has that block. The images stay."

@@ -77,7 +77,6 @@ __all__ = (
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --batch our-faces/ --publish-folder --attach masks --terms 'CC BY 4.0'",
-        "facechain submit --resume",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")

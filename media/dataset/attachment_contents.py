@@ -16,6 +16,7 @@ import tarfile
 import zipfile
 import zlib
 from collections.abc import Iterator
+from itertools import chain
 from typing import IO, Final, cast
 
 from ..files.tar_archive import BLOCK_BYTES, is_tar
@@ -84,7 +85,6 @@ class _Search:
 
     def run(self, name: str, file: IO[bytes], *, depth: int) -> str | None:
         head = file.read(BLOCK_BYTES)
-        file.seek(0)
         if format_of(head) is not None:
             return _IMAGES if depth and not name.startswith(_PREVIEWS) else None
         if _DER_KEY.match(head):
@@ -92,6 +92,7 @@ class _Search:
         if is_columnar(name, head):
             return _IMAGES if _has_image_column(name, file) else None
         if (members := _members(name, file, head)) is not None:
+            file.seek(0)  # only here, since going back in a compressed stream reads it again from its start
             return self._in_archive(members, depth)
         return why_unreadable(head) or self._in_bytes(name, file, head)
 
@@ -106,7 +107,7 @@ class _Search:
     def _in_bytes(self, name: str, file: IO[bytes], head: bytes) -> str | None:
         is_wide = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         images, text = _IMAGES_IN_TABLE if _TABLE.search(name) else (), b""
-        for piece in pieces_of(file):
+        for piece in chain((head,), pieces_of(file)):
             self._read_bytes += len(piece)
             if self._read_bytes > UNPACKED_BYTES_MAX:
                 return _CLOSED

@@ -28,6 +28,8 @@ NAME_BYTES_MAX: Final = 255
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 _DRIVE: Final = re.compile("[A-Za-z]:")
 _IGNORED_BY_MACOS: Final = re.compile("[\u200c-\u200f\u206a-\u206f\ufeff]")
+_SHORT_NAME: Final = re.compile(r"/[^/.]{1,6}~[0-9]+(?:\.?/|\.[^/.]{1,3}/.)|\A/FACECH~[0-9]", re.IGNORECASE)
+"""Matches an 8.3 name, as `GIT~1` is one of `.git`. A file with a suffix, such as `img~2.jpg`, is allowed."""
 _DOT_OR_BLANK: Final = re.compile(r"/(?:\.|[ .]*/)")
 
 
@@ -41,8 +43,8 @@ def why_unsafe(path: str) -> str | None:
         return f"has more than {PATH_BYTES_MAX:,} bytes, or a name of more than {NAME_BYTES_MAX}"
     if _CONTROL.search(path):
         return "has a control character"
-    if "\\" in path or _DRIVE.match(path):
-        return "has a backslash or a drive letter, which would lead to another folder on Windows"
+    if "\\" in path or _DRIVE.match(path) or ("~" in path and _SHORT_NAME.search(f"/{path}/")):
+        return "has a backslash, a drive letter or a short name with ~, which could lead elsewhere on Windows"
     plain = path if path.isascii() else _IGNORED_BY_MACOS.sub("", path)
     if _DOT_OR_BLANK.search(f"/{plain}/") or is_system_file(plain):
         return "is hidden, or leads out of the folder"

@@ -120,7 +120,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "post_attachments": "`refused` has the hashes of the erased, withdrawn, hidden or unpublished images.",
     "post_missing_attachments": "`missing` maps each hash to the offset at which its upload continues. The other files "
     "were checked, and are on disk. The node takes a file from another batch if that has the same author or hands it "
-    "out. The files may have 2 GiB in all.",
+    "out. Those in `withheld` are refused if they are images. The files may have 2 GiB in all.",
     "post_download_attachments": "A file has the length 0 if this node does not have or serve it, or if the files "
     "would exceed 4 MiB with it.",
     "post_objects": "Takes up to 16,384 files in a body of at most 24 MiB. The lengths are big-endian. At the first "

@@ -580,7 +580,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "put_batch_labels": record(hash=HEX, size_bytes=NUMBER),
         "put_attachment": record(hash=HEX, received_bytes=NUMBER),
         "post_attachments": record(kept=NUMBER, refused=some(HEX)),
-        "post_missing_attachments": record(missing={"type": "object", "additionalProperties": NUMBER}),
+        "post_missing_attachments": record(withheld=some(HEX), missing={"type": "object", "additionalProperties": NUMBER}),
         "post_references": record(held=NUMBER),
         "post_objects": record(kept=NUMBER, known=NUMBER),
         "get_algorithms": record(watermarks=some(record(alg=TEXT)), fingerprints=some(record(alg=TEXT))),

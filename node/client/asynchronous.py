@@ -685,7 +685,7 @@ class AsyncNodeClient:
 
         author = Author(key=key, network_id=self._trusted, outbox=self._outbox().root)
         return await erase_attachments(
-            self.api, author, read_target(batch), wait=wait, timeout_seconds=timeout_seconds
+            self.api, self._outbox(), author, read_target(batch), wait=wait, timeout_seconds=timeout_seconds
         )
 
     async def grant_view(

@@ -16,8 +16,8 @@ import logging
 import os
 import re
 import threading
-from collections.abc import Collection, Generator, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -46,7 +46,12 @@ class WrongContentError(Exception):
 class AttachedFiles:
     """The files `BATCH/SHA256` in one folder. Run `measure` before reading `size_bytes`."""
 
-    def __init__(self, root: Path, listed: UploadList) -> None:
+    def __init__(
+        self, root: Path, listed: UploadList, syncing: Callable[[], AbstractContextManager[None]]
+    ) -> None:
+        """Every sync runs in the context `syncing`, which calls `discard_unsynced` if any sync of uploads fails."""
+        self._syncing = syncing
+        self._unsynced: set[Path] = set()
         self.root = root
         self._listed = listed
         self._lock = threading.Lock()
@@ -139,9 +144,10 @@ class AttachedFiles:
         return self.size_of(batch, digest) > 0 and not self._listed.is_attachment_lost(batch, digest)
 
     def is_image(self, batch: bytes, digest: bytes) -> bool:
-        """Return whether a file is there and begins as an image."""
-        with suppress(FileNotFoundError), self.path(batch, digest).open("rb") as file:
-            return format_of(file.read(HEAD_BYTES)) is not None
+        """Return whether a file, or its unfinished upload, is there and begins as an image."""
+        for path in (self.path(batch, digest), self._partial(batch, digest)):
+            with suppress(FileNotFoundError), path.open("rb") as file:
+                return format_of(file.read(HEAD_BYTES)) is not None
         return False
 
     def get(self, batch: bytes, digest: bytes) -> bytes | None:
@@ -168,26 +174,28 @@ class AttachedFiles:
         for digest, data in files.items():
             with self._lock:
                 path = self._vacate(batch, digest)
+                self._unsynced.add(path)
                 write_file(path, data, mode=FILE_MODE, durability=Durability.NONE)
                 self._count(len(data))
-        with self._deleted_on_failure([self.path(batch, digest) for digest in files]):
-            self.acknowledge(batch, files)
+        self.acknowledge(batch, files)
 
-    @contextmanager
-    def _deleted_on_failure(self, paths: Iterable[Path]) -> Iterator[None]:
-        """Linux reports a failed write only once, so a second sync could succeed without writing these files."""
-        try:
-            yield
-        except OSError:
-            with self._lock:
-                for path in paths:
-                    self._unlink(path)
-            raise
+    def discard_unsynced(self) -> None:
+        """Delete the files that a failed sync may have lost."""
+        with self._lock:
+            while self._unsynced:
+                self._unlink(self._unsynced.pop())
+
+    def _sync(self, paths: Collection[Path]) -> None:
+        with self._syncing():
+            sync_files(paths)
+        with self._lock:
+            self._unsynced.difference_update(paths)
+            if not all(path.exists() for path in paths):  # another request's sync has failed
+                raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     def acknowledge(self, batch: bytes, digests: Collection[bytes]) -> None:
         """Sync verified files, and list them as uploaded."""
-        paths = [self.path(batch, digest) for digest in digests]
-        sync_files(paths)
+        self._sync([self.path(batch, digest) for digest in digests])
         with self._lock:
             self._listed.note_attachments(batch, digests, is_lost=False)
             self.changes += 1
@@ -202,13 +210,13 @@ class AttachedFiles:
         with self._assembling:
             with self._lock:
                 self._make_folder(batch)
+                self._unsynced.add(partial)
                 partial.touch(FILE_MODE)
                 with partial.open("r+b") as stream:
                     self._count(max(end - stream.seek(0, os.SEEK_END), 0))
                     stream.seek(offset)
                     stream.write(data)
-            with self._deleted_on_failure([partial]):
-                sync_files([partial])
+            self._sync([partial])
             if end < file.size_bytes:
                 return
             is_whole = has_hash(partial, file.digest)
@@ -246,25 +254,21 @@ class AttachedFiles:
     def remove_files(self, batch: bytes, digests: Collection[bytes]) -> int:
         """Delete some files of a batch, and return how many there were."""
         with self._lock:
-            self._listed.forget_attachments(
-                batch, digests
-            )  # first, so that no crash makes them count as lost
+            # The list comes first, so that no crash makes the files count as lost.
+            self._listed.forget_attachments(batch, digests)
+            for digest in digests:
+                self._unlink(self._partial(batch, digest))
             removed = sum(self._unlink(self.path(batch, digest)) for digest in digests)
             with suppress(OSError):  # the batch has other files
                 (self.root / batch.hex()).rmdir()
         return removed
 
-    def erase_images(self, digests: Collection[bytes]) -> int:
-        """Delete the attachments that are these erased images, and return how many there were.
-
-        Anybody can register and erase the hash of another author's table, so a file that is no image stays.
-        """
-        removed = 0
-        for batch in self.batches() if digests else ():
-            found = (digest for digest in _hashes_in(self.root / batch.hex()) if digest in digests)
-            if images := [digest for digest in found if self.is_image(batch, digest)]:
-                removed += self.remove_files(batch, images)
-        return removed
+    def images_among(self, batch: bytes, digests: Collection[bytes]) -> list[bytes]:
+        """Return those of `digests` that a batch has attached, wholly or in part, and that are images."""
+        entries = _entries(self.root / batch.hex()) if digests else ()
+        names = (entry.name.removesuffix(PARTIAL_SUFFIX) for entry in entries)
+        found = map(bytes.fromhex, filter(_NAME.fullmatch, names))
+        return [digest for digest in found if digest in digests and self.is_image(batch, digest)]
 
     def _make_folder(self, batch: bytes) -> None:
         if not (folder := self.root / batch.hex()).is_dir():

@@ -11,12 +11,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from ...consensus.enums_and_permissions import Role
 from ...consensus.payloads import Stage
+from ...consensus.state import StateView
 from ...consensus.statement import BatchHeader, Statement
 from ...consensus.withhold_or_erase_requests import FileState, Publication
 from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
-from ..index.chain_index import ChainReader
-from ..proofs.file_serving_status import BatchChoice, FileStates
+from ..index.chain_index import ChainReader, RecordPlace
+from ..proofs.file_serving_status import BatchChoice, FileStates, FileStatus
+from ..proofs.related_statements import RelatedStatements
 from .attached_files import AttachedFiles
 from .label_status import is_any_withdrawn, why_not_kept
 
@@ -71,6 +74,28 @@ class AttachingBatch:
         if all(is_any_withdrawn(chain, (part,)) for part in self.parts):
             return FileState.WITHDRAWN
         return None
+
+
+def withholds_image(chain: ChainReader, batch: bytes, digest: bytes, status: FileStatus | None) -> bool:
+    """Return whether a batch must not have an image as an attachment, given the `status` of that file.
+
+    A list makes its hashes public. So another key's later registration has no say, unless an administrator erases it.
+    """
+    if status is None or status.state is FileState.PUBLISHED:
+        return False
+    place = chain.place_of(batch)
+    if place is None or chain.header_at(place)[1].author == status.author:
+        return True
+    return any(
+        claim.place.height <= place.height or _is_erased_by_administrator(chain, claim)
+        for claim in chain.claims_of_file(digest, limit=1)
+    )
+
+
+def _is_erased_by_administrator(chain: ChainReader, claim: RecordPlace) -> bool:
+    requests = RelatedStatements(chain).erasures(chain.header_at(claim.place)[0], claim.record)
+    state = StateView(chain.reader)
+    return any(state.role(Role.ADMIN, request.author).holds_at(place.height) for place, request in requests)
 
 
 def are_attachments_erased(chain: ChainReader, parts: Sequence[bytes]) -> bool:

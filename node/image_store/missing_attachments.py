@@ -21,7 +21,7 @@ from ..keys.keystore import Keystore, KeystoreError
 from ..proofs.file_serving_status import FileStates
 from .attachment_status import AttachingBatch
 from .combined_store import ImageFolders
-from .label_status import parts_of
+from .label_status import is_any_withdrawn, parts_of
 from .operator_hidden import given_up_marker
 
 
@@ -62,7 +62,7 @@ class MissingAttachments:
             has_gaps = item.kind is AttachmentKind.FILE_LIST and uploaded.listed.has_lost_attachments(item.id)
             if not has_gaps and uploaded.attached.has(item.id, item.file_hash):
                 continue
-            is_missed = self._would_serve(item)
+            is_missed = self._would_serve(item, each_image=item.author in authors)
             if is_missed and item.author not in authors:
                 elsewhere.append(item.id)
             yield [item] if is_missed and item.author in authors else []
@@ -88,12 +88,16 @@ class MissingAttachments:
                 for kind, file in found.recorded.items():
                     yield RecordedUpload(id=found.id, author=found.author, kind=kind, file_hash=file.digest)
 
-    def _would_serve(self, batch: RecordedUpload) -> bool:
+    def _would_serve(self, batch: RecordedUpload, *, each_image: bool) -> bool:
+        """Without `each_image`, which is slow, an erasure through another batch does not count for labels."""
         hidden = self._folders.hidden
         if batch.id in hidden.statements.ids() or hidden.is_hidden_by_operator(given_up_marker(batch.id)):
             return False
         with self._chain.snapshot() as chain:
             found = AttachingBatch.read(chain, parts_of(chain, self._groups, batch.id))
+            if found is not None and batch.kind is AttachmentKind.LABELS and not each_image:
+                is_erased = any(map(chain.erasures_of, found.parts))
+                return not (is_erased or is_any_withdrawn(chain, (*found.parts, found.header.clustering)))
             return found is not None and found.why_gone(chain, self._states, batch.kind) is None
 
 

@@ -19,7 +19,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final
@@ -60,7 +60,7 @@ class UploadedFiles(HashedFiles):
         self._local = HashedFiles(root, on_damaged=self._set_aside)
         self._lock = threading.Lock()
         self.listed = UploadList(list_file)
-        self.attached = AttachedFiles(root / ATTACHED_FOLDER, self.listed)
+        self.attached = AttachedFiles(root / ATTACHED_FOLDER, self.listed, self._sync_or_discard)
         self.labels = self.attached
         """The name that release 0.8.0 had for `attached`."""
         self._has_list_file = list_file is not None
@@ -280,8 +280,10 @@ class UploadedFiles(HashedFiles):
         with self._lock:
             new = self._unsynced.intersection(digests)
         if new:
-            with self._syncing:
-                self._sync_or_discard(new)
+            with self._sync_or_discard():
+                self._local.sync(new)
+                with self._lock:
+                    self._unsynced -= new
         with self._lock:
             if not self._discarded.isdisjoint(digests):
                 raise OSError(errno.EIO, os.strerror(errno.EIO))
@@ -289,19 +291,22 @@ class UploadedFiles(HashedFiles):
                 self.damaged.discard(digest)
         self.listed.save()
 
-    def _sync_or_discard(self, digests: set[bytes]) -> None:
-        try:
-            self._local.sync(digests)
-        except OSError:
-            with self._lock, suppress(OSError):
-                lost, self._unsynced = self._unsynced, set()
-                self._discarded |= lost
-                self.listed.forget(lost)
-                for digest in lost:
-                    self._remove_local(digest)
-            raise
-        with self._lock:
-            self._unsynced -= digests
+    @contextmanager
+    def _sync_or_discard(self) -> Iterator[None]:
+        """Let one sync of images or attachments run at a time, and delete the unsynced files of both if it fails."""
+        with self._syncing:
+            try:
+                yield
+            except OSError:
+                with self._lock, suppress(OSError):
+                    lost, self._unsynced = self._unsynced, set()
+                    self._discarded |= lost
+                    self.listed.forget(lost)
+                    for digest in lost:
+                        self._remove_local(digest)
+                with suppress(OSError):
+                    self.attached.discard_unsynced()
+                raise
 
     def remove(self, digests: Iterable[bytes]) -> int:
         """Delete the files with the hashes `digests`, and return how many of them existed.

@@ -18,7 +18,7 @@ from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.image_store.operator_hidden import hide, hide_statement
 from facechain.node.wire.length_prefixed_files import join_objects
-from support.chain import STRANGER, SUBMITTER
+from support.chain import ADMIN, STRANGER, SUBMITTER
 from support.file_requests import Authors, ask, offer, on_disk, shows
 from support.folder_trees import list_of
 from support.live import live_node
@@ -139,9 +139,9 @@ async def test_shared_file_counts_once_and_outlives_the_other_batch(tmp_path, re
 async def test_stranger_can_neither_erase_a_table_nor_take_a_withdrawn_one(tmp_path):
     authors = Authors()
     async with live_node(tmp_path, authors.genesis) as node:
+        claim = await register(node, authors, STRANGER, [replace(PICTURES[1], file_hash=sha256(TABLE))])
         batch = await register(node, authors, SUBMITTER, PICTURES[:1], TABLE)
         assert await put(node, batch, TABLE) == 200
-        claim = await register(node, authors, STRANGER, [replace(PICTURES[1], file_hash=sha256(TABLE))])
         await authors.mine(
             node, authors.erasure(STRANGER, claim), authors.erasure(STRANGER, batch, ATTACHMENTS_RECORD)
         )
@@ -156,6 +156,29 @@ async def test_stranger_can_neither_erase_a_table_nor_take_a_withdrawn_one(tmp_p
             )
 
 
+async def test_later_registration_of_a_mask_counts_only_if_an_administrator_erases_it(tmp_path):
+    authors, masks = Authors(), PICTURES[1:3]
+    async with live_node(tmp_path, authors.genesis) as node:
+        batch = await register(node, authors, SUBMITTER, PICTURES[:1], *(mask.data for mask in masks))
+        assert [await put(node, batch, mask.data) for mask in masks] == [200, 200]
+        await authors.mine(node, claim := authors.batch(STRANGER, masks))
+        await authors.mine(node, authors.erasure(STRANGER, claim, 0), authors.erasure(ADMIN, claim, 1))
+        await node.until(lambda: not on_disk(tmp_path, masks[1]))
+        assert [await get(node, batch, mask.data) for mask in masks] == [200, 404]
+
+
+def test_failed_sync_discards_the_unsynced_images_too(tmp_path, monkeypatch):
+    def fail(_paths):
+        raise OSError("the disk failed")
+
+    store = ImageFileStore.open(tmp_path)
+    store.files.write(PICTURES[0].file_hash, PICTURES[0].data)
+    monkeypatch.setattr("facechain.node.image_store.attached_files.sync_files", fail)
+    with pytest.raises(OSError, match="the disk failed"):
+        store.keep_attachments(bytes(32), {sha256(TABLE): TABLE})
+    assert not any(path.is_file() for path in tmp_path.rglob("*"))
+
+
 async def test_withheld_images_are_neither_taken_nor_served(tmp_path):
     authors, files = Authors(), [item.data for item in PICTURES[1:]]
     async with live_node(tmp_path, authors.genesis) as node:
@@ -167,8 +190,8 @@ async def test_withheld_images_are_neither_taken_nor_served(tmp_path):
             node,
             authors.erasure(SUBMITTER, faces, 0),
             withdrawal(authors, faces, 1),
-            *authors.unpublished(SUBMITTER, PICTURES[4:5]),
-            authors.batch(SUBMITTER, PICTURES[5:], public=False),
+            *authors.unpublished(STRANGER, PICTURES[4:5]),
+            authors.batch(STRANGER, PICTURES[5:], public=False),
         )
         assert [(await get(node, batch, data), await put(node, batch, data)) for data in files] == [
             (404, 403)

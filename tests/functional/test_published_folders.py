@@ -15,15 +15,17 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
+from facechain.media.dataset.file_list import FileList
 from facechain.media.files.listed_paths import OWN_FILES
 from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient
 from facechain.node.client.base.errors import CheckFailedError, UnreachableError
 from facechain.node.client.batch import published_folder
+from facechain.node.client.fetching.tree_writer import TreeWriter
 from support.chain import SUBMITTER
 from support.commands import output
-from support.folder_trees import download_zip, image, read_tree, write_tree, zipped
+from support.folder_trees import download_zip, image, list_of, read_tree, write_tree, zipped
 from support.relay import relay
-from support.submitting import produced
+from support.submitting import produced, serve
 from support.sync_log import SyncLog
 
 pytestmark = pytest.mark.usefixtures("keeper")
@@ -160,7 +162,7 @@ def test_every_difference_is_named(capsys, command):
     said(capsys, command, "theirs", "--subset")
     changed = {"bob/1.png": SET["bob/1.png"] + b"\0", "masks/1.png": image(5), "facechain.sha256": b""}
     added = {"facechain.png": image(6), "ann/copy.png": SET["bob/1.png"], "metadata.csv": b"a,b"}
-    write_tree("theirs", changed | added | {".cache/photo.png": image(7)})
+    write_tree("theirs", changed | added | {".cache/photo.png": image(7), "bob/.1.png": SET["ann/2.png"]})
     expected = dict.fromkeys(changed, "changed") | dict.fromkeys(added, "added")
     expected |= {"ann/2.png.moved": "misplaced", "points.zip.moved": "misplaced"}
     expected |= {"ann/1.jpg": "missing", "empty": "missing"}
@@ -168,7 +170,10 @@ def test_every_difference_is_named(capsys, command):
     lines = map(json.loads, capsys.readouterr().out.splitlines())
     assert {line["subject"].removeprefix("theirs/"): line["problem"] for line in lines} == expected
     text = said(capsys, command, "theirs", code=2)
-    assert all(name in text for name in (*expected, "Not checked: .cache/photo.png", "moved from points.zip"))
+    assert all(
+        name in text
+        for name in (*expected, "Not checked: .cache/photo.png, bob/.1.png", "moved from points.zip")
+    )
     listed = Path("theirs/facechain.files")
     listed.write_text(listed.read_text().replace("bob/1", "bob/2"))
     assert "not the file list that the author signed" in said(capsys, command, "theirs", code=2)
@@ -324,6 +329,53 @@ def test_erasing_one_image_leaves_the_rest_until_the_attachments_are_erased(caps
         said(capsys, "audit", folder)
 
 
+def test_copy_of_a_fetched_folder_keeps_an_erased_image_and_none_is_uploaded_again(capsys, monkeypatch):
+    fetch(capsys, receipt := publish(capsys))
+    shutil.copytree("theirs", "copy")
+    said(capsys, "erase", "ours/bob/1.png", *SIGNED)
+    fetch(capsys, receipt, "copy")
+    assert read_tree("copy") == SET
+    uploads = spy(monkeypatch, "put_attachments")
+    assert "bob/1.png" in publish(capsys, SET, "--attach", "bob")["warnings"][0]
+    assert not any(SET["bob/1.png"] in files for _, files in uploads)
+
+
+def test_erased_attachments_do_not_return_with_a_lost_batch(capsys, monkeypatch, tmp_path):
+    receipt = publish(capsys)
+    said(capsys, "erase", receipt["link"], "--attachments", *SIGNED)
+    restored = serve(monkeypatch, tmp_path / "restored")
+    try:
+        restored.node.blocks_after_submit = 1
+        said(capsys, "submit", "--resume")
+        assert sorted(read_tree("restored").values()) == sorted(FACES.values())
+        assert "file list was erased" in said(capsys, "fetch", receipt["batch"])
+    finally:
+        restored.__exit__(None, None, None)
+
+
+def test_later_submission_without_the_option_uploads_no_attachment(capsys):
+    publish(capsys, FACES | {"notes": b"private"}, "--no-objects")
+    assert output(capsys, *SUBMIT)["folder"] is None
+    assert b"private" not in read_tree("objects").values()
+
+
+def test_names_of_one_file_do_not_overwrite_each_other():
+    """The hard link makes two names mean one file, as a file system does that ignores case."""
+    tree = TreeWriter(Path(), 10**12, FileList.of(list_of({}, {"a": b"1", "A": b"12"})))
+    assert tree.write("a", b"1")
+    os.link("a", "A")
+    assert (tree.write("A", b"12"), Path("A").read_bytes()) == (False, b"1")
+
+
+def test_list_of_several_pieces_travels_and_cannot_fill_the_disk(capsys, monkeypatch):
+    encode = published_folder.encode_list
+    more = b"".join(b"attachment %b %d z/%05d\n" % (b"0" * 64, 2**31, number) for number in range(45_000))
+    assert len(more) > PIECE_BYTES
+    monkeypatch.setattr(published_folder, "encode_list", lambda files: encode(files) + more)
+    link = publish(capsys, FACES, "--no-objects")["link"]
+    assert "attachments need 96,636,764,160,000 bytes" in said(capsys, "fetch", link, "--out", "ours", code=5)
+
+
 def test_node_without_the_list_gives_numbered_images_and_says_so(capsys):
     receipt = publish(capsys)
     shutil.rmtree("objects/labels")
@@ -340,6 +392,7 @@ def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):
             ({}, [option], "cannot be used for a private")
             for option in ("--private", "--unpublished", "--encrypt")
         ),
+        ({"a.gif": b"GIF89a"}, [], "with --attach"),
         ({}, ["--attach", "typo"], "matches no file"),
         ({}, ["--terms", "a\nb"], "one line"),
         ({"notes/a.txt": key}, ["--skip-damaged"], "notes/a.txt (it holds a private key"),
@@ -357,7 +410,14 @@ def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):
 
 
 def test_names_that_other_systems_lack_are_named_and_kept(capsys):
-    files = FACES | {"ann/1.JPG": image(8), "aux.txt": b"1", "why?/a": b"2", "\xe9": b"3", "e\u0301": b"4"}
+    files = FACES | {
+        "ann/1.JPG": image(8),
+        "aux.txt": b"1",
+        "stage.json": b"{}",
+        "why?/a": b"2",
+        "\xe9": b"3",
+        "e\u0301": b"4",
+    }
     Path("ours/nobody").mkdir(parents=True)
     receipt = publish(capsys, files)
     named = [text.rpartition(": ")[2] for text in receipt["warnings"]]

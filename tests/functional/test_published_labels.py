@@ -311,6 +311,21 @@ def test_rotated_key_sends_lost_labels_to_the_first_registration(batch, keeper, 
     assert "person" in fetch(capsys, first)["labels"]
 
 
+def test_rotated_key_sends_lost_attachments_to_the_first_registration(keeper, capsys):
+    (images(Path("ours")) / "README.md").write_text("Ours")
+    first = submit("ours", publish_folder=True)
+    rotate(capsys, keeper)
+    shutil.rmtree("objects/labels")
+    output(capsys, "submit", "--batch", "ours", "--publish-folder", "--key", "next")
+    assert fetch(capsys, first)["attachments"] == 1
+
+
+def test_erase_says_that_it_takes_the_labels_along(batch, capsys):
+    submit(batch)
+    (warning,) = output(capsys, "erase", "batch/images/00000000.png", "--key", "sam")["warnings"]
+    assert "also delete the published labels" in warning
+
+
 @pytest.mark.parametrize("fate", ["withdrawn", "disputed"])
 def test_rotated_key_registers_a_batch_anew_that_no_longer_counts(batch, keeper, capsys, fate):
     first = submit(batch)

@@ -21,6 +21,8 @@ from facechain.cli.testnet.state_file import NetworkRecord, NodeRecord
 from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.dataset.file_list import FileList, encode_list
+from facechain.media.errors import FileRejected
 from facechain.node.api.auth.token_file import TokenFileError, load_or_create_token
 from facechain.node.client.auditing.image.image_reading import open_image
 from facechain.node.client.base.node_requests import read_answer
@@ -44,6 +46,7 @@ from facechain.node.maintenance.snapshot_file import SnapshotFrame, SnapshotWrit
 from facechain.node.settings.config import SettingsError, load_config, render_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_document
 from support.chain import make_genesis, seed
+from support.folder_trees import list_of
 from support.pictures import make_picture
 from support.stored_chain import fill_store
 
@@ -466,6 +469,14 @@ TARGETS: Final = (
         refusals=(),
         seeds=lambda: (b'{"peer": "127.0.0.1:1"}',),
         form=Form.JSON,
+    ),
+    Target(
+        name="file-list",
+        read=lambda data: list(FileList.of(data)),
+        refusals=(FileRejected,),
+        seeds=lambda: (list_of({"Zo\xeb/1.png": b"1"}, {"a": b"", "a b/c.txt": b"2"}),),
+        form=Form.TEXT,
+        encode=encode_list,
     ),
     Target(name="answer", read=_read_answer, refusals=(CommandError,), seeds=_answer_seeds, form=Form.JSON),
     Target(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from typing import Final, Self, TypeVar
 
 from aiohttp import web
@@ -15,7 +15,7 @@ from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, 
 from ....media.dataset.file_list import LIST_BYTES_MAX
 from ....media.dataset.published_labels import FILE_BYTES_MAX
 from ....media.formats.identification import format_of
-from ...image_store.attachment_status import AttachingBatch
+from ...image_store.attachment_status import AttachingBatch, withholds_image
 from ...image_store.label_status import parts_of
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import ApiProblem, batch_not_found
@@ -94,41 +94,43 @@ class AttachmentAccess:
         return kinds
 
     def _check_recorded(self, files: Sequence[RecordedFile]) -> None:
-        for file in files:
-            kind = self.batch.kind_of(file.digest)
-            recorded, limit = self.batch.recorded[kind], _BYTES_MAX.get(kind, ATTACHMENT_BYTES_MAX)
-            if recorded.size_bytes > limit:
-                text = f"the recorded file has {recorded.size_bytes:,} bytes, and the limit is {limit:,}"
-                raise ApiProblem(413, "oversized", text, expected=limit, got=recorded.size_bytes)
-            if file.digest == recorded.digest:
-                is_signed = file == recorded
-            else:
-                is_signed = ServedFolder(batch=self.batch.id, recorded=recorded, objects=self.objects).lists(
-                    file
-                )
-            if not is_signed:
-                text = "neither the batch's stage nor a valid file list on this node has this hash and size"
-                raise ApiProblem(422, "object-mismatch", text, got=file.digest.hex())
+        for kind in {self.batch.kind_of(file.digest) for file in files}:
+            size_bytes, limit = (
+                self.batch.recorded[kind].size_bytes,
+                _BYTES_MAX.get(kind, ATTACHMENT_BYTES_MAX),
+            )
+            if size_bytes > limit:
+                text = f"the recorded file has {size_bytes:,} bytes, and the limit is {limit:,}"
+                raise ApiProblem(413, "oversized", text, expected=limit, got=size_bytes)
+        others = [file for file in files if file not in self.batch.recorded.values()]
+        if others and (listed := self.batch.recorded.get(AttachmentKind.FILE_LIST)) is not None:
+            others = ServedFolder(batch=self.batch.id, recorded=listed, objects=self.objects).unlisted(others)
+        if others:
+            text = "neither the batch's stage nor a valid file list on this node has this hash and size"
+            raise ApiProblem(422, "object-mismatch", text, got=others[0].digest.hex())
 
-    async def refused(self, starts: Mapping[bytes, bytes]) -> set[bytes]:
-        """Return the images that must not become attachments, given the beginnings of files by their hashes."""
-        images = [digest for digest, start in starts.items() if format_of(start) is not None]
+    async def refused(self, images: Sequence[bytes]) -> set[bytes]:
+        """Return those of these file hashes that the batch must not attach if they are images."""
         waiting = waiting_batches(self.context) if images else ()
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
-            statuses = zip(images, map(UploadPolicy(snapshot, waiting).status, images), strict=True)
-            closed = {item for item, status in statuses if status and status.state is not FileState.PUBLISHED}
+            status = UploadPolicy(snapshot, waiting).status
+            closed = {
+                item for item in images if withholds_image(snapshot.chain, self.batch.id, item, status(item))
+            }
             return closed.union(filter(self.objects.hides, images))
 
         return await self.context.reader.view(decide)
 
     async def check_not_refused(self, digest: bytes, start: bytes) -> None:
-        """Do what `refused` does for one file."""
-        if await self.refused({digest: start}):
+        """Do what `refused` does for one file, which begins with `start` or with a piece that is stored."""
+        stored = partial(self.objects.files.attached.is_image, self.batch.id, digest)
+        is_image = format_of(start) is not None or await self.context.reader.transfer(stored)
+        if is_image and await self.refused([digest]):
             text = f"the image {digest.hex()} is erased, withdrawn, hidden or not published"
             raise ApiProblem(403, "image-withheld", text)
 
-    async def sources(self, digests: Collection[bytes]) -> dict[bytes, bytes]:
+    async def sources(self, digests: Collection[bytes], refused: Collection[bytes]) -> dict[bytes, bytes]:
         """Return for each file another batch from which it may be taken: the author's own, or one that hands it out."""
 
         def decide(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
@@ -148,6 +150,7 @@ class AttachmentAccess:
                 if (source := read(other)) is not None
                 and may_share(other, source.kind_of(digest))
                 and not is_withheld(snapshot, self.objects, other, digest)
+                and not (digest in refused and self.objects.files.attached.is_image(other, digest))
             }
 
         return await self.context.reader.view(decide)

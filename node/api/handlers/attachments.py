@@ -21,6 +21,7 @@ from ....media.dataset.attachments import (
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import FILE_BYTES_MAX
 from ....media.files.file_sources import HEAD_BYTES
+from ....media.formats.identification import format_of
 from ...image_store.attached_files import WrongContentError
 from ...wire.length_prefixed_files import join_objects, split_objects
 from ..base.error_responses import ApiProblem, bad_request
@@ -112,7 +113,8 @@ async def post_missing_attachments(request: web.Request) -> web.Response:
     stored, batch = access.objects.files.attached, access.batch.id
     wanted = {file.digest: file for file in files if file.size_bytes}
     absent = await access.store(lambda: [digest for digest in wanted if not stored.check(batch, digest)], 0)
-    sources = await access.sources(absent)
+    withheld = await access.refused(absent)
+    sources = await access.sources(absent, withheld)
 
     def settle() -> dict[str, int]:
         shared = {digest for digest, source in sources.items() if stored.share(source, batch, digest)}
@@ -120,7 +122,9 @@ async def post_missing_attachments(request: web.Request) -> web.Response:
         stored.acknowledge(batch, wanted.keys() - missing)
         return {digest.hex(): stored.received_bytes(batch, wanted[digest]) for digest in missing}
 
-    return web.json_response({"missing": await access.store(settle, 0)})
+    return web.json_response(
+        {"missing": await access.store(settle, 0), "withheld": sorted(digest.hex() for digest in withheld)}
+    )
 
 
 async def post_attachments(request: web.Request) -> web.Response:
@@ -131,7 +135,7 @@ async def post_attachments(request: web.Request) -> web.Response:
     await access.check_wanted(
         [RecordedFile(digest=name, size_bytes=len(data)) for name, data in files.items()]
     )
-    refused = await access.refused(files)
+    refused = await access.refused([digest for digest, data in files.items() if format_of(data) is not None])
     taken = {digest: data for digest, data in files.items() if digest not in refused}
     kept = await access.store(lambda: access.objects.keep_attachments(access.batch.id, taken), len(body))
     return web.json_response({"kept": kept, "refused": sorted(digest.hex() for digest in refused)})
@@ -148,8 +152,7 @@ async def put_attachment(request: web.Request) -> web.Response:
         raise bad_request("body", expected=expected, got=f"bytes {offset} to {end}")
     access = await AttachmentAccess.of(request)
     await access.check_wanted([file])
-    if not offset:
-        await access.check_not_refused(file.digest, data)
+    await access.check_not_refused(file.digest, b"" if offset else data)
     try:
         await access.store(lambda: access.objects.keep_piece(access.batch.id, file, offset, data), len(data))
     except WrongContentError:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Self
 
 from ....media.dataset.attachments import pieces_of
@@ -24,36 +25,29 @@ if TYPE_CHECKING:
     from ..base.image_file_storage import ImageFileStore
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class FolderArchive:
     """The paths and attachments of one download. The methods block."""
 
     batch: RegisteredBatch
     folder: ServedFolder
-    paths: dict[BatchPart, Sequence[str]]
     withheld: frozenset[bytes]
     """The attachments that this node does not hand out."""
 
     @classmethod
     def read(cls, snapshot: ChainSnapshot, objects: ImageFileStore, batch: RegisteredBatch) -> Self | None:
-        """Return None if this node serves no list for the batch. Raise `ApiProblem` if the tree cannot be sent."""
+        """Return None if this node serves no list for the batch. Raise `ApiProblem` for a malformed one."""
         folder = served_folder(snapshot, objects, [part.id for part in batch.parts])
         if folder is None or not objects.files.attached.check(folder.batch, folder.recorded.digest):
             return None
-        try:
-            found = iter(folder.files.paths_in(batch))
-        except FileRejected as error:
-            raise ApiProblem(404, "bad-file-list", error.message) from error
-        withheld = _withheld(snapshot, folder)
-        wanted = (file for file in folder.files.attachments() if file.digest not in withheld)
-        if lacking := sum(not folder.holds(file) for file in wanted):
-            raise _unavailable(f"this node lacks {lacking:,} of the batch's attachments")
-        return cls(
-            batch=batch,
-            folder=folder,
-            paths={part: [next(found) for _ in range(len(part.records))] for part in batch.parts},
-            withheld=withheld,
-        )
+        with _refusing_bad_list():
+            return cls(batch=batch, folder=folder, withheld=_withheld(snapshot, folder))
+
+    @cached_property
+    def paths(self) -> dict[BatchPart, Sequence[str]]:
+        with _refusing_bad_list():
+            found = iter(self.folder.files.paths_in(self.batch))
+        return {part: [next(found) for _ in range(len(part.records))] for part in self.batch.parts}
 
     def path_of(self, image: BatchMember) -> str:
         return self.paths[image.part][image.index]
@@ -67,7 +61,10 @@ class FolderArchive:
     def entries(
         self, archive: ZipStream, images: Iterable[tuple[BatchMember, bytes]], *, proof: bytes, link: str
     ) -> Iterator[bytes]:
-        """Yield the zip without its directory."""
+        """Yield the zip without its directory. If attachments are missing, raise `ApiProblem` before its first byte."""
+        wanted = (file for file in self.folder.files.attachments() if file.digest not in self.withheld)
+        if lacking := sum(not self.folder.holds(file) for file in wanted):
+            raise _unavailable(f"this node lacks {lacking:,} of the batch's attachments")
         stored = partial(checked_pieces, self.folder.objects.files.attached, self.folder.batch)
         absent = {path for paths in self.paths.values() for path in paths}
         for image, data in images:
@@ -99,6 +96,14 @@ def checked_pieces(stored: AttachedFiles, batch: bytes, digest: bytes) -> Iterat
     if state.digest() != digest:
         stored.check(batch, digest)
         raise _unavailable(f"the attachment {digest.hex()} is damaged on this node")
+
+
+@contextmanager
+def _refusing_bad_list() -> Iterator[None]:
+    try:
+        yield
+    except FileRejected as error:
+        raise ApiProblem(404, "bad-file-list", error.message) from error
 
 
 def _withheld(snapshot: ChainSnapshot, folder: ServedFolder) -> frozenset[bytes]:

@@ -14,19 +14,18 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from ....consensus.withhold_or_erase_requests import FileState
 from ....media.dataset.attachments import AttachmentKind, RecordedFile
 from ....media.dataset.file_list import FileList, FolderSummary, ListedFile, summarize
 from ....media.errors import FileRejected
 from ...image_store.attached_files import has_hash
-from ...image_store.attachment_status import AttachingBatch
+from ...image_store.attachment_status import AttachingBatch, withholds_image
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_file_storage import ImageFileStore
 
 SHOWN_FILES: Final = 200
 README_BYTES: Final = 2**16
 OVERVIEWS_KEPT: Final = 128
-INDEXES_KEPT: Final = 2
+INDEXES_KEPT: Final = 8
 """The number of lists whose attachments stay in memory for uploads, with 40 bytes for each."""
 
 _README_NAMES: Final = frozenset({"readme", "readme.md", "readme.rst", "readme.txt"})
@@ -67,11 +66,12 @@ class ServedFolder:
             return _overview(self.path)
         return None
 
-    def lists(self, file: RecordedFile) -> bool:
-        """Return whether the list has an attachment with this hash and size. A malformed or missing list has none."""
+    def unlisted(self, files: Sequence[RecordedFile]) -> list[RecordedFile]:
+        """Return those files that are no attachments of the list. A malformed or missing list has none."""
+        index: Mapping[bytes, bytearray] = {}
         with suppress(OSError):
-            return file.packed() in _attachment_index(self.path).get(file.digest[:2], b"")
-        return False
+            index = _attachment_index(self.path)
+        return [file for file in files if file.packed() not in index.get(file.digest[:2], b"")]
 
     def holds(self, file: ListedFile) -> bool:
         """Return whether this node has an attachment at its full length."""
@@ -132,7 +132,7 @@ def is_withheld(snapshot: ChainSnapshot, objects: ImageFileStore, batch: bytes, 
     """
     if objects.hides(digest):
         return True
-    if snapshot.files.state(snapshot.chain, digest) in {None, FileState.PUBLISHED}:
+    if not withholds_image(snapshot.chain, batch, digest, snapshot.files.status(snapshot.chain, digest)):
         return False
     stored = objects.files.attached
     return stored.is_image(batch, digest) or not stored.has(batch, digest)

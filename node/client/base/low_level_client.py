@@ -455,16 +455,22 @@ class NodeApi(NodeSession):
                 files.append(b"")
         return files
 
-    async def missing_attachments(self, batch: bytes, files: Sequence[RecordedFile]) -> dict[bytes, int]:
-        """Return the hashes of those files that a batch lacks on the node, each with the offset at which to go on."""
+    async def missing_attachments(
+        self, batch: bytes, files: Sequence[RecordedFile]
+    ) -> dict[bytes, int | None]:
+        """Return the hashes of those files that a batch lacks on the node, each with the offset at which to go on.
+
+        The offset is None for a file that the node would refuse if it is an image.
+        """
         path, body = (
             f"/v1/batches/{batch.hex()}/attachments/missing",
             b"".join(file.packed() for file in files),
         )
         answer = Fields.of("attachments", await self._request("POST", path, body=body, content_type=OCTETS))
+        withheld = set(answer.hashes("withheld"))
         missing = Fields.of("missing", answer.content.get("missing"))
         return {
-            file.digest: missing.number(name)
+            file.digest: None if file.digest in withheld else missing.number(name)
             for file in files
             if (name := file.digest.hex()) in missing.content
         }

@@ -228,7 +228,7 @@ def read_plain_images(
     numbers = {name: number for name, (_, number) in watermarks.by_name.items()}
     images, sizes = _by_seed(found.images, seeds), found.sizes
     names = tuple(image.name for image in images)
-    stages = _stages_beside(source)
+    stages = _stages_beside(source, beside)
     indices = indices_of(names, numbers) if numbers else _indices(names)
     runs = tuple((len(list(run)), seed) for seed, run in groupby(map(seeds.get, names)))
     folder = BatchFolder(
@@ -331,11 +331,13 @@ def _sidecars(source: Source) -> frozenset[str]:
     return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
 
 
-def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
+def _stages_beside(source: Source, attached: frozenset[str]) -> tuple[StageDraft, ...]:
     """Load the images' provenance (such as the model's training) from the stage.json next to them, if it exists."""
     name = _top_folder(source) + STAGE_FILE
     if name not in source.names:
         return ()
+    if name in attached and b'"facechain-' not in source.read(name).replace(b"\0", b""):
+        return ()  # the author's own file of this name
     content = _json(source, name, STAGES_FORMAT)
     return read_stage_list(content.get("stages"), source.describe(name))
 

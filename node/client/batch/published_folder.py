@@ -58,6 +58,11 @@ def read_published_folder(
         batch = read_plain_images(
             path, source, partial(on_progress, "read"), skip_damaged=skip_damaged, beside=beside
         )
+        if batch.damaged and not skip_damaged:  # other batches leave out such a GIF by themselves
+            raise BatchRejected(
+                join_names([item.message for item in batch.damaged]),
+                advice="publish such a file with --attach, or leave it out with --skip-damaged",
+            )
         digests.update(zip(batch.names, batch.records.file_hashes(), strict=True))
         names = [name for name in names if name in digests]
         listed = encode_list(

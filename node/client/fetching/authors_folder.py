@@ -6,7 +6,8 @@ Only the files `facechain.*` are added, at the top. Without the list, the images
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterable, Sequence
+import shutil
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -126,7 +127,7 @@ class AuthorsFolder:
         self._folder, self._batch, self._data = folder, batch, data
         self._files = FileList.of(data)
         self._paths = self._files.paths_in(batch)
-        self._tree = TreeWriter(folder, batch.provenance.block_time_ms)
+        self._tree = TreeWriter(folder, batch.provenance.block_time_ms, self._files)
         self._warnings: list[str] = []
 
     def claim(self, link: str | None, on_progress: Progress) -> None:
@@ -186,25 +187,24 @@ class AuthorsFolder:
         images: ListedImageFiles,
         *,
         gone: Collection[BatchMember],
+        confirm_gone: Callable[[BatchMember], Awaitable[None]],
         unwanted: Iterable[BatchMember],
         on_progress: Progress,
     ) -> AttachmentFiles:
         """Get the attachments, sync the tree, and write the checksums of all files that should be there."""
-        total = (await in_thread(self._files.summary)).attachment_bytes
+        total = await in_thread(self._attachment_bytes)
         attachments = AttachmentFiles(
             client,
             self._batch.parts[0].id,
             self._tree,
             lambda done: on_progress("attached bytes", done, total),
         )
-        await attachments.gather(self._files.attachments(), {image.record.file_hash for image in gone})
-        deleted = set(images.deleted)
-        proven = {image.record.file_hash for image in gone if images.name_of(image.stem) in deleted}
+        by_file = {image.record.file_hash: image for image in gone}
+        await attachments.gather(self._files.attachments(), by_file)
         for file in attachments.gone:
-            if file.digest in proven and self._tree.exists(file.path):
+            if self._tree.exists(file.path):
+                await confirm_gone(by_file[file.digest])
                 await in_thread(images.remove_path, file.path, file.digest)
-            elif self._tree.exists(file.path):
-                images.not_written.append(file.path)
         await in_thread(images.sync)
         absent = {images.name_of(image.stem) for image in (*gone, *unwanted)}
         await in_thread(self._write_checksums, absent.union(file.path for file in attachments.gone))
@@ -218,6 +218,17 @@ class AuthorsFolder:
                 "the file list and the attachments may still mention withdrawn or erased images"
             )
         return attachments
+
+    def _attachment_bytes(self) -> int:
+        """Return the attachments' size, unless they would fill the disk. A list can name one file a million times."""
+        total, free = self._files.summary().attachment_bytes, shutil.disk_usage(self._folder).free
+        lacking = (file.size_bytes for file in self._files.attachments() if not self._tree.exists(file.path))
+        if total > free and (needed := sum(lacking)) > free:
+            raise RefusedError(
+                f"the batch's attachments need {needed:,} bytes, and the disk of {self._folder} has {free:,} free",
+                advice="free some space, or choose another disk",
+            )
+        return total
 
     def _write_checksums(self, absent: Collection[str]) -> None:
         with staged(self._folder / OWN_CHECKSUMS) as path, path.open("wb") as stream:

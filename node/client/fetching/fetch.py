@@ -293,7 +293,14 @@ async def _fill_tree(
     saved = await _save_proof(folder / OWN_PROOF, batch, client)
     obstacles = await gather_images(client, wanted, files)
     unwanted = (image for image in rest if image.stem not in files.earlier)
-    others = await tree.finish(client, files, gone=gone.values(), unwanted=unwanted, on_progress=on_progress)
+    others = await tree.finish(
+        client,
+        files,
+        gone=gone.values(),
+        confirm_gone=partial(_confirm_gone, client, keeper=keeper),
+        unwanted=unwanted,
+        on_progress=on_progress,
+    )
     texts = FetchedTexts(files={}, labels=(), missing_labels=())
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     return tree.added_to(replace(found, awaits_checkpoint=not saved.evidence.is_final), others)

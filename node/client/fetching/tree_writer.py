@@ -1,7 +1,7 @@
 """Writes the files of a stranger's list into a folder that may hold a user's only copies.
 
 Nothing is written through a link, and a new file never takes a name that is in use, however the file system compares
-names. Each file gets the batch's time as its time of modification. That marks it as written by `fetch` and unchanged
+names. All files get one particular time of modification. That marks a file as written here by `fetch` and unchanged
 since, and only such a file is ever repaired or deleted.
 """
 
@@ -13,15 +13,18 @@ import errno
 import os
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import IO, Final
 
 from ....media.dataset.attachments import RecordedFile, pieces_of
+from ....media.dataset.file_list import ListedFile
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.bounded_read import read_file
 from ....media.files.cut_short import is_cut_short
+from ....media.files.listed_paths import clashing
 from ....media.files.synced import sync_files
 from ....media.system.file_access import NO_LINK_OR_WAIT, open_descriptor, valid_file_name
 
@@ -30,6 +33,7 @@ IN_THE_WAY: Final = (
     "move it away and fetch again"
 )
 
+_DAY_SECONDS: Final = 86_400
 _BAD_NAME: Final = frozenset({errno.EEXIST, errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG})
 _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL})
 
@@ -37,12 +41,26 @@ _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.ENOTSUP, errno.ENOSYS, err
 class TreeWriter:
     """Reads and writes below one folder, by the paths of a valid file list. Threads may share it."""
 
-    def __init__(self, root: Path, time_ms: int) -> None:
+    def __init__(self, root: Path, time_ms: int, files: Iterable[ListedFile]) -> None:
+        """`time_ms` is the time of the batch's block, and `files` is its list."""
         self._root = os.path.realpath(root)
-        self._time_s = time_ms // 1_000
+        self._block_time_s, self._files = time_ms // 1_000, files
         self._folders = {""}
         """The folders that are known to be real ones inside the root."""
         self._naming = threading.Lock()
+
+    @cached_property
+    def _time_s(self) -> int:
+        """A zip has only even seconds, and a copy of the folder has another inode, so their files are the user's."""
+        return (self._block_time_s - 1 - Path(self._root).stat().st_ino * 2 % _DAY_SECONDS) | 1
+
+    @cached_property
+    def _clashing(self) -> frozenset[str]:
+        return frozenset(clashing(file.path for file in self._files))
+
+    def _may_repair(self, path: str) -> bool:
+        """Where names clash, a file that seems short may be another one of the list."""
+        return self.is_own(path) and path not in self._clashing
 
     def _place(self, path: str, *, create: bool = False) -> str | None:
         """Return where a file is, or None if the way there is not through real folders. `create` makes missing ones."""
@@ -102,7 +120,7 @@ class TreeWriter:
         if self._create(place, lambda: put(replace=False), lambda: put(replace=True)):
             return True
         found = self.read(path, len(data))
-        if self.is_own(path) and is_cut_short(found, data):
+        if is_cut_short(found, data) and self._may_repair(path):
             put(replace=True)
             return True
         return self._is_file(path) and found == data
@@ -152,7 +170,8 @@ class TreeWriter:
         """Delete a file if `fetch` wrote it, with the folders that this empties. Call it while nothing is written."""
         if not self.is_own(path):
             return False
-        if self.read(path, 0) and not self.has(path, digest):
+        is_emptied = not self.read(path, 0) and self._may_repair(path)
+        if not is_emptied and not self.has(path, digest):
             return False
         os.unlink(f"{self._root}/{path}")
         with suppress(OSError):  # `ImageFolder` fails on an empty folder

@@ -6,16 +6,21 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from ....consensus.base.hashing import sha256
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure
 from ....media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
+from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError, UsageError
 from .batch_parts import all_parts
+from .outbox_archive import with_archived
+from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of, is_administrator
 
 if TYPE_CHECKING:
     from ..base.low_level_client import NodeApi
     from ..base.responses import StatementStatus
+    from .outbox import Outbox, OutboxBatch
     from .statement_signing import Author
     from .withdrawal_targets import WithdrawalTarget
 
@@ -30,11 +35,34 @@ _LABELS_GO: Final = (
 
 
 async def erase_attachments(
-    client: NodeApi, author: Author, target: WithdrawalTarget, *, wait: int, timeout_seconds: float
+    client: NodeApi,
+    outbox: Outbox,
+    author: Author,
+    target: WithdrawalTarget,
+    *,
+    wait: int,
+    timeout_seconds: float,
 ) -> StatementStatus:
     """Ask nodes to delete a batch's file list, attachments and published labels, and no image."""
     request = await _plan(client, target, author.key.public)
-    return await author.say(client, Kind.CANCEL, request.payload(), wait=wait, timeout=timeout_seconds)
+    sent = await author.say(client, Kind.CANCEL, request.payload(), wait=0, timeout=0)
+    await in_thread(_remember, outbox, request, sent.id)
+    return await client.wait(sent.id, confirmations=wait, timeout_seconds=timeout_seconds) if wait else sent
+
+
+def erasure_name(group: OutboxBatch) -> bytes:
+    """Return the name under which `PendingErasures` has the erasure of a batch's attachments, also once it is archived."""
+    return sha256(f"attachments {group.path.name.rpartition('-')[2]}".encode())
+
+
+def _remember(outbox: Outbox, request: Erasure, statement: bytes) -> None:
+    """Record the request, so that sending a lost batch again repeats it, and uploads no attachment."""
+    for group in with_archived(outbox):
+        with suppress(ClientError, FileNotFoundError):  # a damaged batch cannot be sent either
+            if request.batch.hex() in (group.receipt() or {}).get("batches", ()):
+                PendingErasures(outbox.root, group.draft().network).keep_sent(
+                    erasure_name(group), request, statement
+                )
 
 
 async def _plan(client: NodeApi, target: WithdrawalTarget, key: bytes) -> Erasure:

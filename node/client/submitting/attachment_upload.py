@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
@@ -16,8 +16,10 @@ from typing import IO, TYPE_CHECKING, Final, TypeAlias
 
 from ....media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
 from ....media.dataset.file_list import FileList, FolderSummary, ListedFile
+from ....media.files.file_sources import HEAD_BYTES
 from ....media.files.image_finder import join_names
 from ....media.files.listed_paths import OWN_LIST
+from ....media.formats.identification import format_of
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
 from ..base.node_requests import NodeRefused
@@ -118,7 +120,8 @@ async def lacks_attachments(
             return True
         sent = folder.files.attachments() if upload.attachments == ATTACHMENTS_HELD else ()
         for group in in_requests(sent, _size_of, CHECKED_BYTES):
-            if await client.missing_attachments(batch, [file.content for file in group]):
+            offsets = await client.missing_attachments(batch, [file.content for file in group])
+            if any(offset is not None for offset in offsets.values()):
                 return True
     except ClientError as error:
         if state_of(error) is UploadState.UNKNOWN:
@@ -143,6 +146,10 @@ async def send_attachments(
 
     while asked := await in_thread(lambda: next(groups, None)):
         offsets = await client.missing_attachments(batch, [file.content for file in asked])
+        for file in asked:
+            if offsets.get(file.digest, 0) is None and await in_thread(_is_image_or_gone, file, open_file):
+                refused.append(file.path)
+                del offsets[file.digest]
         lacking = {file.digest: file for file in asked if file.digest in offsets}.values()
         advance(sum(map(_size_of, asked)) - sum(map(_size_of, lacking)))
         for group in in_requests(lacking, _size_of):
@@ -154,7 +161,7 @@ async def send_attachments(
             with ExitStack() as stack:
                 stream = await in_thread(_open_checked, stack, first, open_file)
                 if not await _send_large(
-                    client, batch, first, stream, offset=offsets[first.digest], advance=advance
+                    client, batch, first, stream, offset=offsets[first.digest] or 0, advance=advance
                 ):
                     refused.append(first.path)
     return refused
@@ -183,6 +190,13 @@ async def _send_large(
         if error.code != "image-withheld":
             raise
         return False
+    return True
+
+
+def _is_image_or_gone(file: ListedFile, open_file: Opener) -> bool:
+    """The author may have deleted an erased image too."""
+    with suppress(ClientError, KeyError), open_file(file.path) as stream:
+        return format_of(stream.read(HEAD_BYTES)) is not None
     return True
 
 

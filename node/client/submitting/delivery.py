@@ -21,11 +21,13 @@ from typing import TYPE_CHECKING, Any, Final
 from ....consensus.audit.batch_versions import version_key
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure, Publication
+from ....media.dataset.attachments import ATTACHMENTS_RECORD
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
+from .attachment_erasure import erasure_name
 from .attachment_upload import PublishedFiles, send_folder, send_list
 from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
@@ -436,6 +438,9 @@ class BatchDelivery:
     async def _submit_erasures(self, part: Part, item: StatementProgress) -> None:
         """Ask nodes to erase those images of one statement (`part`) that the user erased before the batch was sent."""
         erased = await in_thread(self._erased)  # `erase` may run while this batch is being sent
+        if not part.index and (name := erasure_name(self._group)) in erased and item.id is not None:
+            request = Erasure(batch=item.id, record=ATTACHMENTS_RECORD)
+            await erased[name].send(self._client, self._author, name, request)
         if part.records_root in erased and item.id is not None:
             request = Erasure(batch=item.id)
             await erased[part.records_root].send(self._client, self._author, part.records_root, request)
@@ -554,6 +559,8 @@ class BatchDelivery:
                 erased = {record for record, digest in enumerate(files) if digest in hashes}
                 if payload.records.root() in hashes:
                     erased = {None, *range(len(files))}
+                if erasure_name(self._group) in hashes:
+                    erased.add(ATTACHMENTS_RECORD)
             await note_stale_withdrawals(
                 self._client, self._group, item.slot, lost, keys=self._keys, erased=erased
             )
@@ -648,10 +655,17 @@ class BatchDelivery:
     async def _send_files(self) -> None:
         """Upload the images. A file list goes before them, so that no early reader gets them without their paths."""
         listed, first = self._listed, self._part_items[0].id
-        if listed is None or first is None:
+        if self.draft.file_list is None or first is None:
             await self._send_objects()
             return
+        if listed is None:
+            await self._send_images_only("the outbox has lost the file list; submit the folder again")
+            return
         with closing(listed):
+            erased = await in_thread(self._erased)
+            if erasure_name(self._group) in erased or all(part.records_root in erased for part in self.parts):
+                await self._send_images_only("they were erased")
+                return
             try:
                 with suppress(ClientError):  # `send_folder` tries again, and reports it
                     await send_list(self._client, first, listed)
@@ -662,6 +676,11 @@ class BatchDelivery:
                 self._client, self._part_items[0].id or first, listed, self._upload, self._on_progress
             )
         self._warnings += filter(None, (warning,))
+
+    async def _send_images_only(self, reason: str) -> None:
+        await self._send_objects()
+        self._upload = replace(self._upload, attachments=f"not uploaded: {reason}")
+        self._warnings.append(f"the file list and the attachments were {self._upload.attachments}")
 
     async def _send_objects(self) -> None:
         draft = self.draft
@@ -710,7 +729,7 @@ class BatchDelivery:
         from .label_upload import send_labels
 
         images = self._upload
-        if erased.isdisjoint(self._group.records().file_hashes()):
+        if erased.isdisjoint((erasure_name(self._group), *self._group.records().file_hashes())):
             self._upload = replace(images, labels=f"not uploaded, because {_INTERRUPTED}", labels_failed=True)
             folder = Path(self.draft.path) if self._folder is None else self._folder.path
             self._upload = await send_labels(self._client, first, recorded, folder, images)

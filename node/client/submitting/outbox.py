@@ -504,13 +504,11 @@ class OutboxBatch:
         return tuple(packed[start : start + HASH_BYTES] for start in range(0, len(packed), HASH_BYTES))
 
     def file_list(self) -> bytes | None:
-        """Return the batch's file list, or None if it has none. Raise CheckFailedError if it is damaged."""
-        if (recorded := self.draft().file_list) is None:
-            return None
-        with suppress(FileNotFoundError):
-            if (data := recorded.original((self.path / "file-list").read_bytes())) is not None:
-                return data
-        raise _damaged(str(self.path / "file-list"), "it is missing or changed")
+        """Return the batch's file list, or None if it has none, or if this copy is missing or damaged."""
+        if (recorded := self.draft().file_list) is not None:
+            with suppress(FileNotFoundError):
+                return recorded.original((self.path / "file-list").read_bytes())
+        return None
 
     def set_network(self, network: bytes) -> None:
         """Record in the saved batch.json which network the batch is submitted to."""

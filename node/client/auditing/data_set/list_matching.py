@@ -21,6 +21,7 @@ from .....media.files.file_names import is_system_file
 from .....media.files.file_sources import HEAD_BYTES
 from .....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
 from .....media.files.unreadable_forms import POINTER, why_unreadable
+from .....media.formats.identification import IMAGE_SUFFIXES
 from .....media.verdict.record_match import is_file_of
 from ...base.asyncio_bridge import in_thread
 from ...base.attachment_download import download_list
@@ -165,7 +166,8 @@ class ListMatcher:
                 images.setdefault(member.record.file_hash, []).append(stem)
         for name, digest in digests.items():
             if is_system_file(name):
-                if digest not in listed:
+                # Git LFS keeps a copy of each file, under a name that no loader takes.
+                if digest not in listed or name.lower().endswith(tuple(IMAGE_SUFFIXES)):
                     self.contents.not_checked[name] = self._causes[name] = _HIDDEN_IMAGE
             elif images.get(digest):
                 moved[stem := images[digest].pop()] = name

@@ -167,6 +167,7 @@ class BatchAudit:
         if (
             faults
             or self.further_data
+            or self.attachments  # they may be images too
             or self._is_described_falsely
             or self.batch.result is not Result.VERIFIED
         ):

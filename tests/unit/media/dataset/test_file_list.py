@@ -39,6 +39,7 @@ UNSAFE = (
         "a/desktop.ini",
         "a" * 256,
     ),
+    *("GIT~1/config", "a/VENV~1.OLD/b", "facech~1.fil"),
     "a/" * 512 + "a",
 )
 
@@ -89,7 +90,7 @@ def test_private_keys_are_found_as_people_save_them():
         ssh,
         pem.decode().encode("utf-16"),
         repr(pem).encode(),
-        bytes(2**18 - 9) + pem,
+        bytes(2**18 + 500) + pem,
         tarred(pem),
     ):
         assert "private key" in reason("notes", data)
