@@ -115,26 +115,26 @@ def fetch(
             raise UsageError("name either the link or the id of a batch, or its proof file with --from")
     for warning in fetched.warnings:
         say(f"warning: {warning}")
-    emit(
-        fetched.to_json(),
-        as_json=as_json,
-        lines=_lines(fetched, is_offline=proof is not None, verbose=verbose)
-        + newer_version_lines(fetched.newer_version),
-    )
+    lines = _lines(fetched, is_offline=proof is not None, verbose=verbose)
+    emit(fetched.to_json(), as_json=as_json, lines=lines + newer_version_lines(fetched.newer_version))
     _say_limits(fetched, is_offline=proof is not None)
-    if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
-        say(
-            "To get the missing files, try again later or with the author's node. If the author hands them out elsewhere, name their folder with --out."
-        )
-    elif fetched.missing:
-        say("To get the missing images, run this command again later, or with another node.")
-    elif fetched.is_complete and not as_json:
+    _say_how_to_complete(fetched)
+    if fetched.is_complete and not as_json:
         check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
         command = shlex.join(["facechain", *check, *trust])
         say_command(f"Fetching does not prove that the images are synthetic. Next: {command}")
     return fetched.exit_code
+
+
+def _say_how_to_complete(fetched: FetchedBatch) -> None:
+    if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
+        say(
+            "To get the missing files, try again later or with the author's node. If the author hands them out elsewhere, name their folder with --out."
+        )
+    elif fetched.missing:
+        say("To get the missing images, run this command again later, or with another node.")
 
 
 def _say_limits(fetched: FetchedBatch, *, is_offline: bool) -> None:

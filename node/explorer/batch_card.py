@@ -62,11 +62,9 @@ def card_view(
     stages = {fact.id: fact.stage for fact in snapshot.revocations().sources_of(header)}
     generation = next((item for item in stages.values() if item.stage_type is StageType.GENERATION), None)
     is_hidden = hides_card(snapshot, parts, header)
-    published = (
-        ()
-        if is_hidden
-        else _published_labels(snapshot, context, summaries, parts, header=header, stages=stages)
-    )
+    published: tuple[LabelColumn, ...] | None = ()
+    if not is_hidden:
+        published = _published_labels(snapshot, context, summaries, parts, header=header, stages=stages)
     recipe, row = data["recipe"], dict[str, object]({CLUSTER: 0} if data["clusters"] else {})
     if recipe is not None:
         row |= portrait_columns(recipe.seed, 0, recipe.options, "")
@@ -75,10 +73,9 @@ def card_view(
     if (folder := folder_view(snapshot, context.objects, data)) and folder["lacks_files"]:
         refusal = Refusal.LACKS_FILES
     refusal = Refusal.HIDDEN if is_hidden else refusal
+    counted = f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
     about = card.DataCard(
-        title=f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
-        if data["is_whole"]
-        else "Images",
+        title=counted if data["is_whole"] else "Images",
         images_hash=link.batch,
         model=stages.get(header.model),
         terms=data["terms"],

@@ -43,7 +43,7 @@ FACES_PER_ROW: Final = 8
 PREVIEW_FACES: Final = 8
 ZIP_BYTES_PER_IMAGE: Final = 220
 """What a zip has besides an image's file: its entry, its record in the proof file, and its compressed row."""
-ZIP_BYTES_PER_PART: Final = 8_000
+ZIP_BYTES_PER_PART: Final = 7_000
 """The usual size of a part's proof."""
 ZIP_BYTES_FIXED: Final = 7_000
 NUMBER_MAX: Final = 2**32 - 1
@@ -218,11 +218,7 @@ def data_set_view(
         "available_images": summary.available if publication is Publication.PUBLISHED else summary.registered,
         "files": files,
         "download_bytes": size_bytes,
-        "zip_bytes": size_bytes
-        and size_bytes
-        + ZIP_BYTES_FIXED
-        + ZIP_BYTES_PER_PART * len(ids)
-        + ZIP_BYTES_PER_IMAGE * summary.available,
+        "zip_bytes": size_bytes and size_bytes + _zip_overhead(len(ids), summary.available),
         "header": headers[0],
         "recipe": data.recipe,
         "time_ms": snapshot.header_at(height).header.time_ms,
@@ -237,6 +233,10 @@ def data_set_view(
         "publication": publication.value,
         "is_provable": all(part.labels.is_provable for part in parts),
     }
+
+
+def _zip_overhead(parts: int, images: int) -> int:
+    return ZIP_BYTES_FIXED + ZIP_BYTES_PER_PART * parts + ZIP_BYTES_PER_IMAGE * images
 
 
 def _claimed_as(snapshot: ChainSnapshot, headers: Iterable[BatchHeader]) -> list[str]:

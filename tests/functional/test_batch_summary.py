@@ -9,6 +9,7 @@ from dataclasses import replace
 from urllib.robotparser import RobotFileParser
 
 import aiohttp
+import numpy as np
 import pytest
 
 from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL, REPLACED_FACES_DETAIL
@@ -25,7 +26,7 @@ from facechain.node.image_store.unservable_files import WithheldFiles
 from support.api import TOKEN, Served, write_objects
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage
 from support.lone_node import LoneNode
-from support.pictures import make_picture, picture_batch
+from support.pictures import describe, encode_png, make_picture, picture_batch
 
 
 @pytest.fixture
@@ -86,12 +87,16 @@ async def zipped(served, batch):
 
 async def test_thousand_parts_are_one_data_set(served, publish, tmp_path):
     large = [make_picture(number, side=128) for number in range(1000, 1010)]
-    parts = [large, *([make_picture(number)] for number in range(999))]
+    parts = [
+        large,
+        *([describe(encode_png(np.full((8, 8, 3), (*divmod(at, 256), 0), np.uint8)))] for at in range(999)),
+    ]
     ids = await publish(parts, title="Crops")
     await mine(served, Erasure(batch=ids[1]).payload())
     await mine(served, Retract(target=ids[500], record=None, reason=""))
     hide(tmp_path / "hidden", parts[999][0].file_hash)
-    page, files = await served.page(f"/statement/{ids[1].hex()}"), await zipped(served, ids[0])
+    page = await served.page(f"/statement/{ids[1].hex()}")
+    files = [image.data for at, part in enumerate(parts) if at not in {1, 500, 999} for image in part]
     assert "1006 of 1009 images are available here. Left out: 1 withdrawn, 1 erased, 1 hidden" in words(page)
     assert ("<h1><bdi>Crops" in page, "dataset.zip" in page, "does not show" in page) == (True, True, False)
     (listed,) = (await served.get("/v1/datasets"))["data_sets"]

@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.enums_and_permissions import Kind
@@ -111,12 +112,9 @@ async def erase(
     plans = await _plan(client, outbox, target, None if is_admin else key, waiting, is_old_node=is_old_node)
     planned = {request for plan in plans for request in plan.requests}
     plans += [await _plan_sent(client, item, key) for item in withheld if item.request not in planned]
+    owners = (item.author.hex() for item in waiting if item not in withheld)
     warnings = [text for plan in plans for text in plan.warnings]
-    warnings += (
-        f"the image waits in the outbox of key {item.author.hex()}"
-        for item in waiting
-        if item not in withheld
-    )
+    warnings += (f"the image waits in the outbox of key {owner}" for owner in owners)
     requests = [request for plan in plans for request in plan.requests]
     later = sum(item.request not in requests for item in withheld)
     if not requests and not later:
@@ -128,10 +126,8 @@ async def erase(
     sent = await _send(client, author, requests, withheld)
     await in_thread(_remember, outbox, dict(zip(requests, sent, strict=True)))
     if wait:
-        sent = [
-            await client.wait(item.id, confirmations=wait, timeout_seconds=deadline - clock())
-            for item in sent
-        ]
+        confirmed = partial(client.wait, confirmations=wait)
+        sent = [await confirmed(item.id, timeout_seconds=deadline - clock()) for item in sent]
     return ErasureReceipt(
         statements=tuple(sent),
         files=sum(plan.files for plan in plans),

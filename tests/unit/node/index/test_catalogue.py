@@ -121,7 +121,7 @@ def test_unusable_file_is_replaced(fault, tmp_path, caplog):
     assert ("kept in memory" if fault == "no folder" else "built again") in caplog.text
 
 
-def test_file_of_the_earlier_format_is_upgraded_without_reading_the_blocks(tmp_path):
+def test_file_of_the_earlier_format_is_upgraded_and_keeps_its_rows(tmp_path):
     (state, model), path = stores()[2], tmp_path / "index"
     with state.snapshot() as chain:
         with kept_in(path) as catalogue:
@@ -134,3 +134,16 @@ def test_file_of_the_earlier_format_is_upgraded_without_reading_the_blocks(tmp_p
             with kept_in(path) as catalogue:
                 found = catalogue.data_sets(snapshot, "montreal", {}, before=None, limit=1, text=text)
                 assert [entry.title for entry in found.entries] == ["Montréal"]
+
+
+def test_upgrade_finds_the_versions_that_the_earlier_release_passed_over(tmp_path):
+    builder, path, old = ChainBuilder(make_genesis()), tmp_path / "index", seed("predecessor")
+    stage = builder.statement(SUBMITTER, make_stage(StageType.CLUSTERING, replaces=old.hex()))
+    batch = builder.batch(SUBMITTER, clustering=stage.id)
+    state, block = ChainState.open(MemoryStore(), builder.genesis), builder.mine([stage, batch])
+    state.accept_block(block, now_ms=block.header.time_ms)
+    for _ in ("new", "upgraded"):
+        with state.snapshot() as chain, kept_in(path) as catalogue:
+            assert catalogue.replacing(chain, old, [SUBMITTER.public], limit=9) == [batch.id]
+        with closing(sqlite3.connect(path)) as database:
+            database.executescript("DROP TABLE versions; PRAGMA user_version = 2")

@@ -1,0 +1,101 @@
+"""Lists the images on which a run trained, so that a release filter can tell how many of them it has.
+
+The list has two short hashes for each image, of its file and of its pixels as training saw them. It therefore recognises
+renamed and zipped files. It also confirms that a photograph was trained on, so it stays in `RUN/operator-only`.
+
+Source: ``docs/formats.md``, section "Training images".
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ...consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
+from ...consensus.base.hashing import sha256
+from ...media.files.atomic_write import write_file
+from ...media.files.synced import make_folders
+from ..errors import ProducerError
+from ..json_files import read_document
+from .datasets import FaceSet
+
+DATASET_FILE: Final = "dataset.json"
+LIST_FILE: Final = Path("operator-only", "training-images.bin")
+_FORMAT: Final = b"facechain-training-images-1\n"
+_HASH_BYTES: Final = 16
+_ADVICE: Final = (
+    "Resized and re-encoded copies are not recognised. Give --reference the files that `train` got"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Coverage:
+    """How the reference faces of a release filter relate to the generator's training data."""
+
+    reference: FilterReference = FilterReference.UNKNOWN
+    text: str = "it is unknown whether the reference is the training data, because no training run of the model is at hand"
+    is_fine_tuned: bool = False
+
+    @property
+    def warnings(self) -> list[str]:
+        return [self.text] if self.reference in {FilterReference.PART, FilterReference.OTHER} else []
+
+    def facts(self) -> dict[str, str]:
+        """Return the details for the filter's stage. They have no count, which could tell something about one image."""
+        has_gap = self.is_fine_tuned and self.reference is FilterReference.ALL
+        return {REFERENCE: self.reference.value} | ({REFERENCE_LACKS: START_DATA} if has_gap else {})
+
+
+def write_training_list(run: Path, training: FaceSet) -> None:
+    """Save the hashes of the images that a run trains on, which excludes the held-out ones."""
+    rows = bytearray()
+    for name, pixels in zip(training.names, _pixel_hashes(training), strict=True):
+        rows += training.file_hashes.get(name, pixels)[:_HASH_BYTES] + pixels
+    make_folders((run / LIST_FILE).parent, mode=0o700)
+    write_file(run / LIST_FILE, _FORMAT + sha256(bytes(rows)) + rows, mode=0o600)
+
+
+def coverage_of(faces: FaceSet, *, run: Path | None, digest: str | None, is_fine_tuned: bool) -> Coverage:
+    """Compare reference faces with the list in a `run` folder, or else with the `digest` that the model's records state."""
+    digests = {digest, None if run is None else _plain_digest(run)} - {None}
+    text = "the reference has all of the training data"
+    text += f" of this run; {START_DATA} is not covered" if is_fine_tuned else ""
+    complete = Coverage(reference=FilterReference.ALL, text=text, is_fine_tuned=is_fine_tuned)
+    if digests & {faces.digest, faces.former_digest}:
+        return complete
+    rows = [] if run is None else _read_list(run)
+    if not rows:
+        text = "the reference does not have the recorded hash of the training data, and it is unknown how much they share"
+        return Coverage(text=text) if digests else Coverage()
+    present = {*_pixel_hashes(faces), *(item[:_HASH_BYTES] for item in faces.file_hashes.values())}
+    found = sum(row[:_HASH_BYTES] in present or row[_HASH_BYTES:] in present for row in rows)
+    if found == len(rows):
+        return complete
+    if found:
+        text = f"the reference has only {found:,} of the {len(rows):,} training images, so copies of the others may pass"
+        return Coverage(reference=FilterReference.PART, text=f"{text}. {_ADVICE}")
+    text = f"the reference has other faces, and none of the {len(rows):,} training images, so copies of those may pass"
+    return Coverage(reference=FilterReference.OTHER, text=f"{text}. {_ADVICE}")
+
+
+def _pixel_hashes(faces: FaceSet) -> list[bytes]:
+    return [sha256(image.tobytes())[:_HASH_BYTES] for image in faces.images]
+
+
+def _plain_digest(run: Path) -> str | None:
+    """Return the data's digest, of which the records of a differentially private run have only a salted hash."""
+    with suppress(OSError, KeyError, ProducerError):
+        return str((read_document(run / DATASET_FILE) or {})["digest"])
+    return None
+
+
+def _read_list(run: Path) -> list[bytes]:
+    """Return both hashes of each image. A missing or damaged list has none."""
+    with suppress(OSError):
+        data, size = (run / LIST_FILE).read_bytes(), 2 * _HASH_BYTES
+        rows = data[len(_FORMAT) + size :]
+        if data.startswith(_FORMAT + sha256(rows)):
+            return [rows[at : at + size] for at in range(0, len(rows), size)]
+    return []

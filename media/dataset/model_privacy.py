@@ -1,0 +1,109 @@
+"""Summarises what a model's author claims about its privacy, for audits, cards and pages.
+
+Cards of writer 3 have these sentences, so another wording needs a new writer.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.audit.model_terms import PORTRAITS_GENERATOR
+from ...consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
+from ...consensus.enums_and_permissions import StageType
+
+if TYPE_CHECKING:
+    from ...consensus.audit.extract_provenance import StageFact
+    from .card import ModelRecord
+
+_INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
+_LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")
+_CHANCE_AUC: Final = 0.5
+_GUARANTEE: Final = ("dp_delta", "dp_unit")
+
+
+def privacy_rows(model: ModelRecord | None, reports: Sequence[ModelRecord]) -> Iterator[tuple[str, str]]:
+    """Yield a heading and plain text for the ε that a model's stage states, and for each of its privacy reports."""
+    facts = {} if model is None else dict(model.details)
+    if "dp_epsilon" in facts:
+        parts, _ = _guarantee(f"ε = {facts['dp_epsilon']}", facts)
+        yield "Differential privacy", _as_claim(parts, facts)
+    for text in dict.fromkeys(_as_claim(report_summary(item)[0], dict(item.details)) for item in reports):
+        yield "Privacy report", text
+
+
+def own_reports(stages: Iterable[StageFact], *, model: bytes, author: bytes) -> tuple[StageFact, ...]:
+    """Pick the privacy reports on a model that its author or the batch's `author` has signed and not withdrawn.
+
+    Any submitter can report on any model, and such text does not belong on another author's card.
+    """
+    known = tuple(stages)
+    authors = {author, *(fact.author for fact in known if fact.id == model)}
+    reports = (
+        fact for fact in known if fact.stage.stage_type is StageType.PRIVACY and model in fact.stage.inputs
+    )
+    return tuple(fact for fact in reports if fact.author in authors and not fact.retractions)
+
+
+def card_reports(stages: Sequence[StageFact], *, model: bytes, author: bytes) -> tuple[StageFact, ...]:
+    """Pick the reports for a fetched card. One of `portraits` has none, so that later reports leave its folder exact."""
+    if any(fact.id == model and fact.stage.artifact.hex() == PORTRAITS_GENERATOR for fact in stages):
+        return ()
+    return own_reports(stages, model=model, author=author)
+
+
+def _as_claim(parts: Sequence[str], facts: Mapping[str, str]) -> str:
+    warning = epsilon_warning(facts)
+    return f"{'; '.join(parts)}. That is the author's claim." + (f" Warning: {warning}." if warning else "")
+
+
+def _guarantee(start: str, facts: Mapping[str, str]) -> tuple[list[str], int]:
+    parts, shown = [start], 0
+    if all(name in facts for name in _GUARANTEE):
+        parts[0] += f", δ = {facts['dp_delta']} per {facts['dp_unit']}"
+        shown += len(_GUARANTEE)
+    if NOT_COVERED in facts:
+        parts.append(f"the guarantee does not cover {facts[NOT_COVERED]}")
+        shown += 1
+    return parts, shown
+
+
+def report_summary(report: ModelRecord) -> tuple[list[str], int]:
+    """Return phrases on a report's guarantee and on the attacks that succeed, and how many details they leave out.
+
+    Such a membership inference attack tries to tell whether an image or person was in the training data.
+    """
+    facts = dict(report.details)
+    parts, shown = _guarantee(report.name, facts)
+    attacks = _attacks(facts)
+    if attacks:
+        succeed = [f"{name} (AUC {auc})" for name, auc, lower_bound in attacks if lower_bound > _CHANCE_AUC]
+        shown += len(attacks)
+        parts.append(
+            f"attacks that succeed: {', '.join(succeed)}"
+            if succeed
+            else f"none of {len(attacks)} attacks succeeds"
+        )
+        if any(attack.startswith("discriminator") for attack in succeed):
+            parts.append("the discriminator is in the training state, not in the generator file")
+    if UNNAMED in facts:
+        parts.append(facts[UNNAMED])
+        shown += 1
+    return parts, len(facts) - shown
+
+
+def _attacks(facts: Mapping[str, str]) -> list[tuple[str, str, float]]:
+    """Return (name, AUC, lower bound) for each membership inference attack in a privacy report's `facts`.
+
+    The AUC (area under the ROC curve) measures the attack's success, and 0.5 is chance. The lower bound is
+    that of the AUC's confidence interval.
+    """
+    attacks = []
+    for key, value in sorted(facts.items()):
+        name, lower_bound = _INTERVAL.fullmatch(key), _LOWER_BOUND.match(value)
+        auc = facts.get(key.removesuffix("_interval"))
+        if name is not None and lower_bound is not None and auc is not None:
+            unit, attack = name.groups()
+            attacks.append((f"{attack.replace('_', ' ')} by {unit}", auc, float(lower_bound.group())))
+    return attacks

@@ -1,0 +1,69 @@
+"""Says which generator file a batch has attached, so that strangers can generate its images again.
+
+The file is an attachment like any other, and no node runs it.
+
+Source: ``docs/formats.md``, section "Attachments".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Self
+
+from ...consensus.audit.model_terms import BUILT_IN_NAMES
+from .attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
+from .file_list import ListedFile
+
+if TYPE_CHECKING:
+    from ...consensus.audit.extract_provenance import Provenance
+
+MODEL_FILES: Final = ("generator.onnx", "generator.safetensors")
+"""The only names that the file can have in a batch folder."""
+NAME_DETAIL: Final = f"{AttachmentKind.MODEL}_name"
+RISKS: Final = (
+    "the generator's file becomes public. A model that was trained without differential privacy can reveal its training "
+    "faces. Anybody who has it could redraw an erased image, and those that the release filter rejected"
+)
+NOT_FOR_PRIVATE: Final = (
+    "--publish-model makes the generator public, so it cannot be used for a private or encrypted batch"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PublishedModel:
+    """The name, hash and size of a generator's file."""
+
+    name: str
+    content: RecordedFile
+
+    @classmethod
+    def in_stage(cls, details: Iterable[tuple[str, str]], weights: bytes | None = None) -> Self | None:
+        """Read a clustering stage. Return None unless it names a valid file, and one with the hash `weights` if given."""
+        stated = dict(details)
+        name, content = (
+            stated.get(NAME_DETAIL, ""),
+            RecordedFile.in_stage(stated.items(), AttachmentKind.MODEL),
+        )
+        if name not in MODEL_FILES or content is None or content.size_bytes > ATTACHMENT_BYTES_MAX:
+            return None
+        if weights not in {None, content.digest} or content.digest.hex() in BUILT_IN_NAMES:
+            return None
+        return cls(name=name, content=content)
+
+    @classmethod
+    def of(cls, provenance: Provenance) -> Self | None:
+        """Return the published file of the model that a verified registration names, if there is one."""
+        model, clustering = provenance.model, provenance.stage(provenance.header.clustering)
+        if model is None or clustering is None:
+            return None
+        return cls.in_stage(clustering.stage.details, model.stage.artifact)
+
+    @property
+    def entry(self) -> ListedFile:
+        """The file, as one to upload or download."""
+        return ListedFile(self.name, self.content.digest, self.content.size_bytes, is_image=False)
+
+    def details(self) -> dict[str, str]:
+        """Return the details with which a stage records the file."""
+        return {NAME_DETAIL: self.name, **self.content.details(AttachmentKind.MODEL)}

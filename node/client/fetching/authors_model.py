@@ -1,0 +1,43 @@
+"""Gets the generator that a batch's author has published. The file is checked by its hash, and is never run."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.model_terms import BUILT_IN_NAMES
+from ....media.dataset.published_model import PublishedModel
+from ....media.files.synced import sync_files
+from ..base.asyncio_bridge import in_thread
+from .listed_files import AttachmentFiles
+from .tree_writer import TreeWriter
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import RegisteredBatch
+    from ..base.low_level_client import NodeApi
+    from ..submitting.delivery import Progress
+    from .results import FetchedBatch
+
+
+async def with_model(
+    client: NodeApi, batch: RegisteredBatch, fetched: FetchedBatch, on_progress: Progress
+) -> FetchedBatch:
+    """Add a batch's generator to its fetched folder, and return the result with what became of that."""
+    if (model := PublishedModel.of(batch.provenance)) is None:
+        named = batch.provenance.model
+        is_built_in = named is not None and named.stage.artifact.hex() in BUILT_IN_NAMES
+        why = "it comes with facechain" if is_built_in else "the author has not published it with this batch"
+        return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
+    tree, total = TreeWriter(fetched.path, batch.provenance.block_time_ms), model.content.size_bytes
+    files = AttachmentFiles(
+        client, batch.parts[0].id, tree, lambda done: on_progress("attached bytes", done, total)
+    )
+    await files.gather([model.entry], ())
+    if files.present:
+        await in_thread(sync_files, [fetched.path / model.name])
+        return replace(fetched, model_file=model.name)
+    if files.missing:
+        warning = "this node does not hand out the model; try the author's node with --api, or ask the author"
+        fetched = replace(fetched, warnings=(*fetched.warnings, warning))
+    missing = (*fetched.missing_attachments, *files.missing)
+    return replace(fetched, missing_attachments=missing, failed={**fetched.failed, **files.failed})

@@ -1,0 +1,60 @@
+"""Uploads the generator that a batch was produced to publish. A failure is reported in the receipt, and not raised."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..base.errors import ClientError
+from .attachment_upload import not_uploaded, send_attachments
+from .label_upload import state_of
+from .upload_result import ATTACHMENTS_HELD, KEPT_BACK, UploadResult, UploadState
+
+if TYPE_CHECKING:
+    from ....media.dataset.published_model import PublishedModel
+    from ..base.low_level_client import NodeApi
+    from .file_upload import Progress
+
+
+async def send_model(
+    client: NodeApi,
+    batch: bytes,
+    model: PublishedModel,
+    *,
+    folder: Path,
+    images: UploadResult,
+    on_progress: Progress,
+) -> tuple[UploadResult, str | None]:
+    """Upload the file in `folder` for a batch's first part, unless the node has it or the `images` were kept back.
+
+    Return the result and any warning.
+    """
+    from ..batch.batch_reader import open_produced_file
+
+    if images.files_state is UploadState.KEPT_BACK:
+        return replace(images, attachments=KEPT_BACK, attachments_failed=False), None
+    try:
+        await send_attachments(
+            client,
+            batch,
+            [model.entry],
+            partial(open_produced_file, folder),
+            lambda done: on_progress("attached bytes", done, model.content.size_bytes),
+        )
+    except ClientError as error:
+        return not_uploaded(images, error, "the model was")
+    return replace(images, attachments=ATTACHMENTS_HELD, attachments_failed=False), None
+
+
+async def model_at_node(client: NodeApi, batch: bytes, model: PublishedModel) -> UploadState:
+    """Ask a node whether it has a batch's generator now, whole and on its disk."""
+    try:
+        return (
+            UploadState.FAILED
+            if await client.missing_attachments(batch, [model.content])
+            else UploadState.HELD
+        )
+    except ClientError as error:
+        return state_of(error)
