@@ -65,7 +65,6 @@ _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is th
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify faces/ --regenerate --network genesis.json",
-        "facechain verify key.fcrole --height 1200 --headers chain.fcheaders",
         "facechain verify photo.jpg detection.json --trust root.pem",
     ),
 )

@@ -28,8 +28,10 @@ NAME_BYTES_MAX: Final = 255
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 _DRIVE: Final = re.compile("[A-Za-z]:")
 _IGNORED_BY_MACOS: Final = re.compile("[\u200c-\u200f\u206a-\u206f\ufeff]")
-_SHORT_NAME: Final = re.compile(r"/[^/.]{1,6}~[0-9]+(?:\.?/|\.[^/.]{1,3}/.)|\A/FACECH~[0-9]", re.IGNORECASE)
-"""Matches an 8.3 name, as `GIT~1` is one of `.git`. A file with a suffix, such as `img~2.jpg`, is allowed."""
+_SHORT_NAME: Final = re.compile(
+    r"/(?![0-9]+~)[^/.]{1,6}~[0-9]+(?:\.?/|\.[^/.]{1,3}/.)|\A/FACECH~[0-9]", re.IGNORECASE
+)
+"""Matches an 8.3 name, as `GIT~1` is one of `.git`. A range such as `20~29`, and a file such as `img~2.jpg`, are allowed."""
 _DOT_OR_BLANK: Final = re.compile(r"/(?:\.|[ .]*/)")
 
 

@@ -18,7 +18,8 @@ from ...consensus.statement import BatchHeader, Statement
 from ...consensus.withhold_or_erase_requests import FileState, Publication
 from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
 from ..index.chain_index import ChainReader, RecordPlace
-from ..proofs.file_serving_status import BatchChoice, FileStates, FileStatus
+from ..proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
+from ..proofs.key_successors import with_successors
 from ..proofs.related_statements import RelatedStatements
 from .attached_files import AttachedFiles
 from .label_status import is_any_withdrawn, why_not_kept
@@ -84,11 +85,11 @@ def withholds_image(chain: ChainReader, batch: bytes, digest: bytes, status: Fil
     if status is None or status.state is FileState.PUBLISHED:
         return False
     place = chain.place_of(batch)
-    if place is None or chain.header_at(place)[1].author == status.author:
+    if place is None or status.author in with_successors(chain, chain.header_at(place)[1].author):
         return True
     return any(
         claim.place.height <= place.height or _is_erased_by_administrator(chain, claim)
-        for claim in chain.claims_of_file(digest, limit=1)
+        for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
     )
 
 

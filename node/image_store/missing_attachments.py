@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...media.dataset.attachments import AttachmentKind
+from ...media.dataset.given_up import given_up_marker
 from ..chain.active_chain import ChainState
 from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader
@@ -22,7 +23,6 @@ from ..proofs.file_serving_status import FileStates
 from .attachment_status import AttachingBatch
 from .combined_store import ImageFolders
 from .label_status import is_any_withdrawn, parts_of
-from .operator_hidden import given_up_marker
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,6 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import sha256
 from ...media.files.synced import make_folders, sync_files
 
 FOLDER_MODE: Final = 0o700
@@ -86,14 +85,6 @@ class HiddenImages:
 def _markers(folder: Path) -> list[bytes]:
     names = sorted(path.name for path in folder.glob("*"))
     return [bytes.fromhex(name) for name in names if _NAME.fullmatch(name)]
-
-
-def given_up_marker(batch: bytes) -> bytes:
-    """Return the hash that an operator hides so that a batch's missing labels are no longer reported.
-
-    It is not the hash of the labels, because their author could state that of somebody else's image or batch.
-    """
-    return sha256(b"facechain-given-up-1" + batch)
 
 
 def hide(folder: Path, digest: bytes) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ...image_store.operator_hidden import given_up_marker
+from ....media.dataset.given_up import given_up_marker
 from ..base.errors import NotFoundError
 from ..submitting.batch_parts import all_parts
 from ..submitting.statement_signing import status_if_held

@@ -26,6 +26,8 @@ def draft_of_folder(outbox: Outbox, folder: Path) -> Draft | None:
             draft, part = group.draft(), group.statement("part-0000")
             if named is not None and part is not None and part.id == named.parts[0]:
                 return draft
+            if named is not None and named.parts[0].hex() in (group.receipt() or {}).get("batches", ()):
+                return draft
             if named is None and Path(draft.path).resolve() == folder.resolve():
                 of_path = draft
     return of_path
