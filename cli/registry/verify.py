@@ -156,7 +156,7 @@ def verify(
             offline_auditor,
             [] if proof is None else [proof, *more],
             regenerate=choice,
-            policy=means and regeneration_policy(means, regenerate=choice),
+            policy=None if means is None else regeneration_policy(means, regenerate=choice),
             subset=subset,
             network=None if network is None else named,
             headers=headers,
