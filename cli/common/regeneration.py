@@ -166,9 +166,11 @@ class _Generators:
                 f"the Python package {error.name!r} is not installed", advice=install_hint("producer")
             ) from error
         except OtherModelError as error:
+            cause = error.message
+            if self._means.generator is None and self._means.checkpoint is None:
+                cause = "the registered model is not built in, and its file was not named"
             raise UsageError(
-                f"{error.message}; {CANNOT_REGENERATE}",
-                advice=f"pass the one with SHA-256 {registered.model.hex()} as --generator",
+                f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(story, registered.model)
             ) from error
 
     def compare(
@@ -193,6 +195,14 @@ class _Generators:
             + ("" if found.is_exact else f". {explain_difference(found, story)}"),
             difference_levels=found.difference_levels,
         )
+
+
+def _how_to_get(story: Provenance, model: bytes) -> str:
+    from ...media.dataset.published_model import PublishedModel
+
+    if (published := PublishedModel.of(story)) is None:
+        return f"ask its author, and pass the one with SHA-256 {model.hex()} as --generator"
+    return f"get it with `facechain fetch LINK --include-model`, and pass that folder's {published.name} as --generator"
 
 
 def _why_undecided(found: Regeneration) -> CheckFailedError:

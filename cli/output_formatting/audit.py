@@ -380,7 +380,7 @@ def brief_rows(
 
 
 def _brief_image_rows(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
-    from ...media.marks.generator_model import model_label, version_in
+    from ...media.marks.generator_model import model_label, name_in, version_in
 
     author, *others = brief_rows([story], batch=story.batch, is_trusted=audit.network_trusted)
     yield author
@@ -388,7 +388,7 @@ def _brief_image_rows(audit: Audit, story: Provenance) -> Iterator[tuple[str, ob
     if story.model is not None and story.has_replaced_faces:
         yield "review", describe_review(story.model.stage.details, story.record.pixel_hash)
     elif story.model is not None:
-        yield "model", model_label(story.model.stage.name, version_in(story.model.stage))
+        yield "model", model_label(name_in(story.model.stage), version_in(story.model.stage))
     yield from others
 
 
@@ -593,11 +593,11 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
 
 def _stage_summary(stage: Stage) -> str:
     from ...consensus.enums_and_permissions import StageType
-    from ...media.marks.generator_model import VERSION_DETAIL, model_label, version_in
+    from ...media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
 
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)
-    name = model_label(stage.name, version_in(stage))
+    name = model_label(name_in(stage), version_in(stage))
     hidden = {VERSION_DETAIL, TERMS}
     if stage.stage_type is StageType.DATASET:
         hidden |= _TECHNICAL_DATA_DETAILS

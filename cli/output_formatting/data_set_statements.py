@@ -64,6 +64,7 @@ def _limit_lines(found: BatchAudit | LooseAudit) -> Iterator[str]:
         names = [name for name, data in found.further_data.items() if data == what]
         yield f"Not proven: {names_text(names)} also {'holds' if len(names) == 1 else 'hold'} {what}."
     if found.reproduced > found.proven and not found.further_data:
+        yield f"Generated again: the registered model gives {images_text(found.reproduced)} of this data set."
         yield "A match with this generator does not rule out a photograph, because a generator can store one."
     if found.card is not None and found.card.changed_terms is not None:
         yield f"Caution: {found.card.changed_terms}."

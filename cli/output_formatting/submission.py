@@ -92,6 +92,13 @@ def public_folder_rows(folder: FolderSummary, *, is_uploaded: bool) -> Iterator[
 
 
 def _folder_rows(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
+    if receipt.model_file is not None:
+        state = (
+            "not uploaded"
+            if receipt.upload.lacks_attachments
+            else "public; `facechain fetch --include-model` gets it"
+        )
+        yield "model", f"{receipt.model_file} is {state}"
     if receipt.folder is not None:
         yield from public_folder_rows(
             receipt.folder, is_uploaded=receipt.upload.files_state is not UploadState.KEPT_BACK

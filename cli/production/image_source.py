@@ -26,7 +26,9 @@ class SourceOptions:
     model: Model | None
     terms: str | None
 
-    def open(self, *, is_model_registered: bool, begun_with: str | None = None) -> BatchSource:
+    def open(
+        self, *, is_model_registered: bool, begun_with: str | None = None, is_published: bool = False
+    ) -> BatchSource:
         """Open the generator or the folder. `is_model_registered` says that the model's stage is on the chain.
 
         `begun_with` is the hash of a stopped run's generator.
@@ -36,7 +38,9 @@ class SourceOptions:
         if self.terms is not None and is_model_registered:
             raise UsageError("--terms cannot be added to the stage that --model-statement names")
         if self.images is None:
-            return BatchSource.of_generator(*self.choice.open(begun_with), model=self.model, terms=self.terms)
+            return BatchSource.of_generator(
+                *self.choice.open(begun_with), model=self.model, terms=self.terms, is_published=is_published
+            )
         folder = self._open_folder(self.images, is_model_registered=is_model_registered)
         return BatchSource.of_folder(folder, model=self.model, terms=self.terms)
 

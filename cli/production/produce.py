@@ -123,6 +123,7 @@ class _BatchOptions:
     private: bool
     encrypt: bool
     publish_labels: bool
+    publish_model: bool
     model_statement: str | None
     title: str | None
     no_objects: bool
@@ -157,6 +158,7 @@ class _BatchOptions:
             public=not (self.private or self.encrypt),
             model_statement=self.model_statement,
             publish_labels=self.publish_labels,
+            publish_model=self.publish_model,
             title=self.title,
         )
 
@@ -190,7 +192,6 @@ class _ProducerOptions:
     sections={
         USUAL: [
             "--title",
-            "--replaces",
             "--generator",
             "--count",
             "--with",
@@ -242,10 +243,11 @@ class _ProducerOptions:
             "--sign-command",
             "--time-stamp",
         ],
-        "Privacy": ["--private", "--encrypt", "--publish-labels"],
+        "Privacy": ["--private", "--encrypt", "--publish-labels", "--publish-model"],
         "Ray": ["--engine", "--workers", "--ray-address"],
         "Node and storage": [
             "--submit",
+            "--replaces",
             "--api",
             "--timeout",
             "--passphrase-file",
@@ -382,6 +384,12 @@ class _ProducerOptions:
     "column 'source'. Not for a private batch.",
 )
 @click.option(
+    "--publish-model",
+    is_flag=True,
+    help="Let your node hand out your generator's file, so that anybody can regenerate the images, even erased ones. "
+    "Without differential privacy, it can reveal its training faces. Not for a private batch.",
+)
+@click.option(
     "--model-statement",
     metavar="HEX",
     default=None,
@@ -506,7 +514,9 @@ def _open_producer(
     watermarks, is_on_ray = making.watermark.open(), cluster.engine == "ray"
     store = ImageStore(making.store_url or str(data_dir.root / STORE_FOLDER))
     source = making.origin.open(
-        is_model_registered=asked.model_statement is not None, begun_with=schedule.stopped_generator(out)
+        is_model_registered=asked.model_statement is not None,
+        begun_with=schedule.stopped_generator(out),
+        is_published=asked.publish_model,
     )
     description = _describe(making, source, out, store_url=store.url, has_watermarks=watermarks is not None)
     if asked.no_objects:
@@ -556,6 +566,8 @@ def _describe(
         device=choice.device,
         store_url=store_url,
     )
+    if asked.publish_model and not description.options.publish_model:
+        say("--publish-model has no effect, because this generator comes with facechain")
     if description.options.first != asked.first:
         say(f"using --first {description.options.first}, where the next person begins")
     if is_given("micro_batch"):
@@ -564,11 +576,15 @@ def _describe(
 
 
 def _warn(producer: "BatchProducer") -> list[str]:
-    """Report on the reference faces. Print the warnings about the seed and the release filter, and return them."""
+    """Report on the reference faces. Print the warnings about the seed, the model and the filter, and return them."""
+    from ...media.dataset.published_model import RISKS
+
     options, reference = producer.description.options, producer.description.reference
     warnings = (
         [GUESSABLE_SEED] if producer.has_seed and not (options.public or options.is_seed_random) else []
     )
+    if options.publish_model:
+        warnings.append(RISKS)
     if reference is None or producer.release_filter is None:
         # Only the built-in generators have a card that says how close their faces come to real ones.
         (say_detail if _is_built_in(producer) else say)(
@@ -578,6 +594,8 @@ def _warn(producer: "BatchProducer") -> list[str]:
         census = producer.release_filter.census
         for line in census.lines():
             (say if census.left_out or census.remarks else say_detail)(f"{reference.path.name}: {line}")
+        if not (coverage := producer.release_filter.coverage).warnings:
+            say(f"release filter: {coverage.text}")
         if form := producer.release_filter.facts().get("recognizer_input"):
             say(f"the recogniser works best with this input: {form}")
         warnings += (f"release filter: {warning}" for warning in producer.release_filter.warnings)
@@ -724,5 +742,7 @@ def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_
     elif asked.no_objects and (asked.publish_labels or asked.encrypt):
         kept = "the encrypted files" if asked.encrypt else "the labels"
         say(f"warning: --no-objects also keeps back {kept}, until you submit the folder without it")
+    if asked.no_objects and submit and asked.publish_model:
+        say("warning: --no-objects also keeps back the model, until you submit the folder without it")
     if (model_statement := asked.model_statement) is not None and not is_statement_id(model_statement):
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")

@@ -18,7 +18,7 @@ from ..common.submit_statement import Signing, force_option, receipt_json, recei
 @click.option(
     "--attachments",
     is_flag=True,
-    help="Delete only the batch's file list, attachments and published labels, and keep its images.",
+    help="Delete only the batch's file list, attachments, published model and labels, and keep its images.",
 )
 @force_option
 @statement_options
@@ -96,5 +96,5 @@ def _erase_attachments(target: str, signing: Signing) -> None:
             timeout_seconds=signing.timeout,
         )
     )
-    effect = "Each node deletes the batch's file list, attachments and labels when it has that block. The images stay."
+    effect = "Each node deletes the batch's file list, attachments, model and labels when it has that block. The images stay."
     emit(receipt_json(status), as_json=signing.as_json, lines=[*receipt_lines("erasure", status), "", effect])

@@ -276,9 +276,10 @@ def _plan(batch: Path, target: SubmissionTarget, options: DraftOptions, reading:
     with bars() as progress:
         folder = read_folder(batch, progress, **reading)
     folder, draft = draft_batch(folder, **options)
-    for warning in folder.warnings:
+    plan = plan_batch(folder, draft, _genesis(target))
+    for warning in plan.warnings:
         say(f"warning: {warning}")
-    return plan_batch(folder, draft, _genesis(target))
+    return plan
 
 
 def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:

@@ -19,6 +19,8 @@ REPLACES_DETAIL: Final = "replaces"
 """Has the id of the predecessor's first part, in hex."""
 NUMBER_DETAIL: Final = "data_set_version"
 FILE_LIST_DETAIL: Final = "file_list_sha256"
+MODEL_FILE_DETAIL: Final = "model_file_sha256"
+"""A published generator counts like a file list, so that an author can add it to images that are registered already."""
 
 Details = Iterable[tuple[str, str]]
 
@@ -39,4 +41,5 @@ def version_key(details: Details) -> str:
     """Return a text that tells versions of the same images apart. It is empty without a predecessor and a file list."""
     stated = dict(details)
     predecessor, file_list = predecessor_in(stated.items()) or b"", stated.get(FILE_LIST_DETAIL, "")
+    file_list += stated.get(MODEL_FILE_DETAIL, "")
     return f"{predecessor.hex()}/{file_list}" if predecessor or file_list else ""

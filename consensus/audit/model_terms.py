@@ -27,30 +27,57 @@ CELEBA_GENERATORS: Final = frozenset(
     }
 )
 """The SHA-256 of each released version of the generator `celeba-32`. Up to 0.4.0, their stages stated no terms."""
+PORTRAITS_GENERATOR: Final = "40d597bca7c3a23dba01c08144614a6441faa3c528d883af532324cfc78b6ecc"
+FROM_PORTRAITS_TERMS: Final = (
+    "credit FairFace (Kärkkäinen and Joo 2021, CC BY 4.0), because the model was trained from portraits"
+)
+"""Unlike the terms of `portraits`, these allow nothing, because the author's own training data has terms too."""
+BUILT_IN_NAMES: Final = dict.fromkeys(CELEBA_GENERATORS, "celeba-32") | {PORTRAITS_GENERATOR: "portraits"}
+"""The name of each built-in generator, by its SHA-256."""
+TRAINED_FROM: Final = "trained_from"
+"""The detail of a training stage that names a built-in ancestor which `start_sha256` does not show."""
+_ALSO_STATES: Final = "; the author also states: "
+
+
+def trained_from(weights: str | None, details: Mapping[str, str]) -> str | None:
+    """Return the name of the built-in generator from which another model descends, given its training stage."""
+    return None if weights in BUILT_IN_NAMES else min(_ancestors(details), default=None)
+
+
+def _ancestors(details: Mapping[str, str]) -> set[str]:
+    starts = {details.get("start_sha256"), *details.get("start_parts", "").split()}
+    return {
+        name
+        for digest, name in BUILT_IN_NAMES.items()
+        if digest in starts or name == details.get(TRAINED_FROM)
+    }
+
+
+def without_inherited_credit(terms: str | None) -> str | None:
+    """Return the terms as releases up to 0.8.0 read them, which passed on nothing from `portraits`."""
+    if terms is None or not terms.startswith(FROM_PORTRAITS_TERMS):
+        return terms
+    return terms.removeprefix(FROM_PORTRAITS_TERMS).removeprefix(_ALSO_STATES) or None
 
 
 def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:
     """Return the terms of use of a model's images, or None if they are unknown.
 
     `weights` is the hash that the training stage names, in hex, and `details` are that stage's. Whatever it
-    states, the terms of `celeba-32` apply to that generator and to any whose training started from it.
+    states, the terms of `celeba-32` apply to that generator and to any whose training started from it. A model that was trained
+    from `portraits` keeps its credit.
     """
-    stated, origins = (
-        details.get(TERMS),
-        {weights, details.get("start_sha256"), *details.get("start_parts", "").split()},
-    )
-    return joined_terms(None if CELEBA_GENERATORS.isdisjoint(origins) else CELEBA_TERMS, stated)
+    stated = details.get(TERMS)
+    if weights in CELEBA_GENERATORS or "celeba-32" in _ancestors(details):
+        return joined_terms(CELEBA_TERMS, stated)
+    return joined_terms(FROM_PORTRAITS_TERMS if trained_from(weights, details) else None, stated)
 
 
 def joined_terms(binding: str | None, stated: str | None) -> str | None:
     """Return the terms that come with a model or its images, followed by what the author states beyond them."""
     if not binding or (stated or "").startswith(binding):
         return stated or None
-    return (
-        f"{binding}; the author also states: {stated}"
-        if stated and not binding.startswith(stated)
-        else binding
-    )
+    return f"{binding}{_ALSO_STATES}{stated}" if stated and not binding.startswith(stated) else binding
 
 
 def image_terms(of_model: str | None, generation: Mapping[str, str]) -> str | None:

@@ -6,6 +6,7 @@ and the privacy report read that field. Like ε itself, it is only the author's 
 """
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import Final
 
 DRAWS: Final = "dp_draws"
@@ -42,6 +43,33 @@ NOT_ESTABLISHED: Final = (
     "this ε is not established: the run was trained by a release in which one record could change a step by more "
     "than the clipping norm"
 )
+
+REFERENCE: Final = "reference"
+"""The detail of a filter stage that has a `FilterReference`. Releases up to 0.8.0 did not record it."""
+REFERENCE_LACKS: Final = "reference_does_not_cover"
+START_DATA: Final = "the data of the model that training started from"
+
+
+class FilterReference(StrEnum):
+    """With which real faces a release filter compared."""
+
+    ALL = "all of the training data"
+    PART = "a part of the training data"
+    OTHER = "other faces"
+    UNKNOWN = "unknown"
+
+
+def compared_with(details: Mapping[str, str]) -> str:
+    """Return the phrase that completes "compared with", for the details of a filter stage."""
+    gap = f", but not with {START_DATA}" if REFERENCE_LACKS in details else ""
+    phrases: dict[str, str] = {
+        FilterReference.ALL: f"{FilterReference.ALL}{gap}",
+        FilterReference.PART: f"only {FilterReference.PART}",
+        FilterReference.OTHER: "other faces, and not with the training data",
+    }
+    return phrases.get(
+        details.get(REFERENCE, ""), "real faces; whether they are the training data is unknown"
+    )
 
 
 def epsilon_warning(details: Mapping[str, str]) -> str | None:

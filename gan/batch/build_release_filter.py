@@ -18,12 +18,14 @@ from ..data.datasets import FaceSet, open_dataset, split_by_identity
 from ..data.face_framing import SquareCrop
 from ..data.identities import PeopleRule, PeopleSource
 from ..data.thumbnails import THUMBNAIL_SIDE
+from ..data.training_files import coverage_of
 from ..errors import FilterError
 from ..faces.training_framing import portrait_views
 from ..recognition.face_reader import FaceReader, sample_images
 from ..recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
 from ..recognition.real_people import Progress
 from .recognizer_filter import RecognizerFilter
+from .reference_size import advising_on_size
 from .release_filter import ReferenceFilter, compared_side
 
 CalibratedFilter: TypeAlias = ReferenceFilter | RecognizerFilter
@@ -89,6 +91,9 @@ class ReferenceFaces:
     """The digest of the data set to which `crop` belongs, if that is recorded."""
     recognition: RecognizerFiles | None = field(default=None, compare=False)
     """The user's recogniser, which takes the place of `kind`. It may move, since the filter's digest covers its hash."""
+    training_run: Path | None = field(default=None, compare=False)
+    """The folder of the generator's training run, which may list its images."""
+    is_fine_tuned: bool = field(default=False, compare=False)
 
     def open_filter(
         self, on_image: Callable[[int], object] | None = None, on_progress: Progress = lambda *_: None
@@ -119,6 +124,7 @@ class ReferenceFaces:
                 release_filter.add_views(views[-1].images)
         if self.is_for_portraits and not views:
             release_filter.warnings.append(UNKNOWN_FRAMING)
+        self._note_coverage(release_filter, faces)
         return release_filter
 
     def open_recognizer_filter(
@@ -129,15 +135,26 @@ class ReferenceFaces:
             raise FilterError("no recogniser is named")
         reader = self.recognition.open_reader(is_for_portraits=self.is_for_portraits)
         faces = open_dataset(self.path, resolution=min(self.resolution, THUMBNAIL_SIDE), progress=on_image)
-        with threadpool_limits(limits=1):
-            return RecognizerFilter(
-                reader,
-                self.path,
-                self._views(faces) or [faces],
-                calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
-                false_match_rate=self.false_match_rate,
-                on_progress=on_progress,
+        split, rate = (
+            calibration_split(faces, holdout_share=self.holdout_share, people=self.people),
+            self.false_match_rate,
+        )
+        advice = advising_on_size(
+            split, share=self.holdout_share or CALIBRATION_SHARE, rate=rate, has_recognizer=True
+        )
+        with threadpool_limits(limits=1), advice:
+            views = self._views(faces) or [faces]
+            found = RecognizerFilter(
+                reader, self.path, views, split, false_match_rate=rate, on_progress=on_progress
             )
+        self._note_coverage(found, faces)
+        return found
+
+    def _note_coverage(self, release_filter: CalibratedFilter, faces: FaceSet) -> None:
+        release_filter.coverage = coverage_of(
+            faces, run=self.training_run, digest=self.training_digest, is_fine_tuned=self.is_fine_tuned
+        )
+        release_filter.warnings += release_filter.coverage.warnings
 
     def _views(self, faces: FaceSet) -> list[FaceSet]:
         return (
@@ -146,6 +163,10 @@ class ReferenceFaces:
 
     def to_json(self) -> dict[str, Any]:
         saved = asdict(self) | {"path": str(self.path), "crop": self.crop and str(self.crop)}
+        del (
+            saved["training_run"],
+            saved["is_fine_tuned"],
+        )  # no decision of a worker or a stopped run depends on them
         if files := saved.pop("recognition"):
             saved["recognition"] = {name: path and str(path) for name, path in files.items()}
         return saved
@@ -205,7 +226,10 @@ def calibrate_filter(
     differ in the last bits.
     """
     training, held_out = calibration_split(faces, holdout_share=holdout_share, people=people)
-    with threadpool_limits(limits=1):
+    advice = advising_on_size(
+        (training, held_out), share=holdout_share or CALIBRATION_SHARE, rate=false_match_rate
+    )
+    with threadpool_limits(limits=1), advice:
         release_filter = FILTERS[kind](training, held_out, false_match_rate=false_match_rate)
         release_filter.add_references(held_out)
         unnamed = ~np.isin(faces.names, (*training.names, *held_out.names))  # a rule may leave these out

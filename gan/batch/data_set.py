@@ -9,6 +9,7 @@ from pathlib import Path
 
 from ...consensus.audit.batch_versions import REPLACES_DETAIL
 from ...consensus.base.hashing import sha256, tagged_hash
+from ...consensus.enums_and_permissions import StageType
 from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
 from ...media.dataset.label_digest import LabelHashes
@@ -26,6 +27,7 @@ from ..provenance_records import StageRecord, make_details, recorded_terms, term
 from .folder import BatchFacts, EncodedImages
 from .folder_labels import SOURCE
 from .image_folder import ImageFolder
+from .model_file import add_model_file
 from .provenance import ProduceOptions
 
 
@@ -69,6 +71,12 @@ def write_data_set(
             yield row | {name: column.values[place] for name, column in columns.items()}
 
     write_metadata(folder, rows())
+    model = (
+        add_model_file(folder, source)
+        if options.publish_model and not isinstance(source, ImageFolder)
+        else None
+    )
+    facts = facts if model is None else _with_details(facts, model.details())
     card = DataCard(
         title=f"{len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
         images_hash=images_hash,
@@ -77,15 +85,32 @@ def write_data_set(
         is_declared=is_declared,
         variety=None if options.portraits is None or is_declared else options.portraits.variety,
         columns=_meanings(columns, options),
+        model_file=None if model is None else model.name,
+        reports=tuple(stage for stage in facts.stages if stage.stage_type is StageType.PRIVACY),
     )
     write_card(folder, card)
     if not (columns and options.public):
         return facts, ()
+    return _commit_to_labels(
+        folder, encoded, columns, rows(), facts=facts, secret=label_secret(), publish=options.publish_labels
+    )
+
+
+def _commit_to_labels(
+    folder: Path,
+    encoded: EncodedImages,
+    columns: Mapping[str, Column],
+    rows: Iterator[dict[str, object]],
+    *,
+    facts: BatchFacts,
+    secret: bytes,
+    publish: bool,
+) -> tuple[BatchFacts, tuple[str, ...]]:
     # The same author, images and labels give the same salt, so a batch that is produced twice is registered once.
     table_hash = sha256((folder / METADATA_FILE).read_bytes())
-    salt = tagged_hash("facechain/label-salt/v1", label_secret(), images_hash, table_hash)
+    salt = tagged_hash("facechain/label-salt/v1", secret, sha256(encoded.manifest()), table_hash)
     published, details = tuple[str, ...](), dict[str, str]()
-    if options.publish_labels:
+    if publish:
         published, data = _published(
             columns, encoded.indices, tagged_hash("facechain/published-salt/v1", salt)
         )
@@ -94,7 +119,7 @@ def write_data_set(
             details = RecordedFile.of(data).details()
             # Another digest gives the batch its own registration, even if it has one without published labels.
             salt = tagged_hash("facechain/label-salt/v1", salt)
-    hashes = LabelHashes.of(rows(), list(columns), salt)
+    hashes = LabelHashes.of(rows, list(columns), salt)
     (folder / HASHES_FILE).write_bytes(hashes.encode())
     return _with_details(facts, details | hashes.details()), published
 

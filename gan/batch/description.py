@@ -138,6 +138,8 @@ class BatchDescription:
                 parts.append(f"--recognizer {self.reference.recognition.recognizer}")
         if options.publish_labels:
             parts.append("--publish-labels")
+        if options.publish_model:
+            parts.append("--publish-model")
         return ", ".join([*parts, *self.additions])
 
     def to_json(self) -> dict[str, Any]:
@@ -211,6 +213,7 @@ def _choices(description: BatchDescription) -> dict[str, object]:
         "--micro-batch": options.micro_batch,
         "--private": options.public,
         "--publish-labels": options.publish_labels,
+        "--publish-model": options.publish_model,
         "the portrait options": options.portraits and options.portraits.details(),
         "the clustering": replace(options.clustering, detector=None),
         "the limit for duplicates": options.duplicate_rms,

@@ -7,10 +7,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self
 
-from ...consensus.audit.model_terms import CELEBA_TERMS, DECLARED_ORIGIN, TERMS
+from ...consensus.audit.model_terms import (
+    BUILT_IN_NAMES,
+    CELEBA_TERMS,
+    DECLARED_ORIGIN,
+    FROM_PORTRAITS_TERMS,
+    TERMS,
+)
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
 from ...consensus.statement import seed_commitment
+from ...media.dataset.published_model import NOT_FOR_PRIVATE
 from ...media.dataset.title import checked_title
 from ...media.marks.generator_model import VERSION_DETAIL, Model
 from ...media.pixels.copies import UNCHANGED, CopyOptions
@@ -73,6 +80,8 @@ class ProduceOptions:
     """Whether the author's node is to hand out the labels that do not follow from the chain, except `source`."""
     title: str | None = None
     """The batch's public name. It does not affect the images, so a stopped run may continue with another."""
+    publish_model: bool = False
+    """Whether the author's node is to hand out the generator's file. It has no effect for a built-in one."""
 
     def __post_init__(self) -> None:
         if self.title is not None:
@@ -85,6 +94,8 @@ class ProduceOptions:
                 "a private batch cannot publish its labels, because labels can be names",
                 hint="leave out --publish-labels, or make the batch public",
             )
+        if self.publish_model and not self.public:
+            raise ConfigError(NOT_FOR_PRIVATE, hint="leave it out, or make the batch public")
         if self.count > MAX_BATCH_RECORDS:
             raise ConfigError(
                 f"a batch has at most {MAX_BATCH_RECORDS:,} images, not {self.count:,}",
@@ -109,6 +120,13 @@ class ProduceOptions:
             raise ConfigError(
                 "--first counts the images of a generator, and --images has none", hint="leave it out"
             )
+        if self.publish_model:
+            if isinstance(loaded, ImageFolder):
+                raise ConfigError(
+                    "--publish-model needs a generator, and --images has none", hint="leave it out"
+                )
+            if loaded.digest.hex() in BUILT_IN_NAMES:
+                return replace(self, publish_model=False).for_source(loaded)
         portraits = portrait_options_for(loaded, self.portraits)
         clustering = self.clustering if portraits is None else self.clustering.for_portraits()
         return replace(self, portraits=portraits, clustering=clustering, first=self.next_person(self.first))
@@ -172,7 +190,8 @@ def _binding_terms(loaded: AnyGenerator | ImageFolder, model_stages: tuple[Stage
     """Return the terms that apply to a source's images even if the registered model's stage does not state them."""
     if isinstance(loaded, ImageFolder):
         return loaded.terms
-    return CELEBA_TERMS if (terms_of(training_record(model_stages)) or "").startswith(CELEBA_TERMS) else None
+    terms = terms_of(training_record(model_stages)) or ""
+    return next(filter(terms.startswith, (CELEBA_TERMS, FROM_PORTRAITS_TERMS)), None)
 
 
 def generation_only(

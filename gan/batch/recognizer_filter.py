@@ -19,6 +19,7 @@ from PIL import Image
 
 from ..data.datasets import FaceSet, Pixels, people_of
 from ..data.decode_image import fit
+from ..data.training_files import Coverage
 from ..recognition.face_reader import FaceReader
 from ..recognition.input_forms import INPUT_FORMS
 from ..recognition.real_people import Progress, RealPeople, Share, embed_files
@@ -134,6 +135,7 @@ class RecognizerFilter:
     """
 
     name = "top-1-recognizer-similarity"
+    coverage = Coverage()
 
     def __init__(
         self,
@@ -211,6 +213,7 @@ class RecognizerFilter:
             "genuine_pairs": threshold.same_person.total,
             "unrelated_real_faces_rejected": self.strangers.rate,
             **self._caveat,
+            **self.coverage.facts(),
         }
 
     def _test_strangers(self, rows: Numbers) -> Share:

@@ -27,6 +27,7 @@ from ..clusters.feature_space import pixel_rows
 from ..data.datasets import FaceSet, Pixels, people_of
 from ..data.decode_image import fit
 from ..data.thumbnails import FULL_SIZE_MAX, THUMBNAIL_SIDE
+from ..data.training_files import Coverage
 from ..errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
@@ -53,6 +54,10 @@ BLOCK = 512
 RGB = 3
 
 Floats = NDArray[np.float32]
+
+
+class TooFewFacesError(FilterError):
+    """The reference faces do not suffice to set a threshold."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -181,6 +186,8 @@ class ReferenceFilter:
         FilterError: there are too few people to choose a threshold, or `false_match_rate` is out of range.
     """
 
+    coverage = Coverage()
+
     def __init__(
         self,
         training: FaceSet,
@@ -236,6 +243,7 @@ class ReferenceFilter:
             "genuine_pairs": calibration.genuine_pairs,
             "unrelated_real_faces_rejected": calibration.unrelated_rejected,
             **self._caveat,
+            **self.coverage.facts(),
         }
 
     def _enrol(self, training: FaceSet) -> tuple[ImageEmbedder, Floats]:
@@ -317,7 +325,7 @@ def check_calibration_faces(
     for faces, role in ((training, "training"), (held_out, "held-out")):
         people = _count_people(faces)
         if people < MIN_IDENTITIES:
-            raise FilterError(
+            raise TooFewFacesError(
                 f"too few {role} identities to calibrate the release filter: {people} of the "
                 f"{MIN_IDENTITIES} needed",
                 hint="use faces of more people, or a larger --holdout-share",
@@ -329,9 +337,9 @@ def check_calibration_faces(
         ).with_values(expected="none", got=str(len(shared)))
     pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:
-        raise FilterError(
+        raise TooFewFacesError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
-            hint=f"use more faces, or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}",
+            hint="use more faces",
         ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
 
 

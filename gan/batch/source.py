@@ -17,7 +17,7 @@ from ...media.marks.generator_model import Model
 from ..errors import ConfigError, ProducerError
 from ..faces.copy_details import is_framed_as_portrait
 from ..faces.generation import AnyGenerator, draws_portraits
-from ..faces.load_generator import find_built_in
+from ..faces.load_generator import find_built_in, records_naming, run_folder, start_of
 from ..faces.training_framing import training_crop, training_digest
 from ..provenance_records import StageRecord, terms_of, training_record
 from .build_release_filter import RecognizerFiles, ReferenceFaces
@@ -42,8 +42,13 @@ class BatchSource:
         *,
         model: Model | None = None,
         terms: str | None = None,
+        is_published: bool = False,
     ) -> Self:
-        """Return a generator as a source. The user may declare the name and terms of any but a built-in one."""
+        """Return a generator as a source. The user may declare the name and terms of any but a built-in one.
+
+        A generator that `is_published` always gets a record with its hash, because readers check its file by that.
+        """
+        stages = records_naming(loaded, stages) if is_published else stages
         if (model is not None or terms is not None) and find_built_in(loaded.digest):
             raise ConfigError(
                 "--model and --terms describe your own model, and this generator is built in",
@@ -108,7 +113,17 @@ class BatchSource:
             crop=training_crop(loaded),
             training_digest=training_digest(self.stages),
             recognition=recognition,
+            training_run=self._training_run(),
+            is_fine_tuned=self.generator is not None and any(start_of(self.generator).values()),
         )
+
+    def _training_run(self) -> Path | None:
+        """Return the folder of the generator's run. Another generator that only lies in a run's folder has none."""
+        if (generator := self.generator) is None:
+            return None
+        folder, record = run_folder(generator.path), training_record(self.stages)
+        is_result = record is not None and record.artifact == generator.digest and bool(record.inputs)
+        return folder if is_result or folder != generator.path.resolve().parent else None
 
 
 def _holds_portraits(images: Path) -> bool:

@@ -7,7 +7,7 @@ A `FaceSet` has each distinct image once, in a fixed order, and records whom eac
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
@@ -48,6 +48,7 @@ class FaceSet:
         files: every image file, with the duplicates, for private runs. Empty in a subset.
         record_warnings: what the operator of a private run should know about how files became its records.
         path: the folder or archive from which the files can be read again, if there is one.
+        file_hashes: the SHA-256 of every image file that was read, by its name. A subset keeps them all.
     """
 
     images: Pixels
@@ -61,6 +62,7 @@ class FaceSet:
     files: tuple[SourceImage, ...] = field(default=(), compare=False, repr=False)
     record_warnings: tuple[str, ...] = ()
     path: Path | None = field(default=None, compare=False)
+    file_hashes: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.names)
@@ -201,6 +203,7 @@ def open_dataset(
         people_source=people.source,
         files=_source_images(intake, people),
         path=path,
+        file_hashes=intake.hashes_by_name,
     )
 
 

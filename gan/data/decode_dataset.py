@@ -76,6 +76,8 @@ class ImageLoader:
         self.names: list[str] = []
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
+        self.hashes_by_name: dict[str, bytes] = {}
+        """The SHA-256 of every image file, with the duplicates."""
         self.copy_names: list[str] = []
         """The names of the files that were skipped as duplicates, in the same order as `copies`."""
         self.copy_pixels: list[Pixels | None] = []
@@ -124,7 +126,7 @@ class ImageLoader:
 
     def _take_image(self, file: File, ending: str, side: TrainingSplit) -> None:
         data = file.read()
-        content = hashlib.sha256(data).digest()
+        content = self.hashes_by_name[file.name] = hashlib.sha256(data).digest()
         if ending in FORMER_SUFFIXES:
             self._former.update(_digest_entry(file.name, content))
         places = self._paths_with(content, side)

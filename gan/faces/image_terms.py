@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from ...consensus.audit.model_terms import CELEBA_TERMS
+from ...consensus.audit.model_terms import CELEBA_TERMS, FROM_PORTRAITS_TERMS
 from ...media.dataset.card import CELEBA_CREDIT, FAIRFACE_CREDIT, PORTRAITS_LICENSE, PORTRAITS_TERMS
 from ..provenance_records import StageRecord, recorded_terms
 
@@ -26,8 +26,12 @@ class ImageTerms:
 
     @classmethod
     def with_credits(cls, terms: str) -> Self:
-        known = {PORTRAITS_TERMS: FAIRFACE_CREDIT, CELEBA_TERMS: CELEBA_CREDIT}
-        return cls(terms=terms, credits=tuple(credit for part, credit in known.items() if part in terms))
+        known = {
+            PORTRAITS_TERMS: FAIRFACE_CREDIT,
+            FROM_PORTRAITS_TERMS: FAIRFACE_CREDIT,
+            CELEBA_TERMS: CELEBA_CREDIT,
+        }
+        return cls(terms=terms, credits=tuple(dict.fromkeys(known[part] for part in known if part in terms)))
 
     def text(self) -> str:
         """Return the content of the file with the terms. The terms are indented, so that Markdown shows them as they are."""

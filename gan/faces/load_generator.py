@@ -14,13 +14,21 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from ...consensus.audit.model_terms import TRAINED_FROM, trained_from
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_NAME_BYTES
 from ...media.dataset.layout import STAGE_FILE
 from ..errors import CheckpointError
 from ..json_files import DOCUMENT_BYTES_MAX
 from ..provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
-from .onnx_generator import EXPORT_HINT, METADATA_KEY, ONNX_FILE, load_onnx_generator
+from .onnx_generator import (
+    EXPORT_HINT,
+    METADATA_KEY,
+    ONNX_FILE,
+    OnnxGenerator,
+    load_onnx_generator,
+    recorded_start,
+)
 
 if TYPE_CHECKING:
     from ..model.checkpoints import LoadedGenerator
@@ -69,14 +77,42 @@ def open_any_generator(
     if not _is_onnx(path):
         return open_generator(path)
     loaded = load_onnx_generator(path, any_range=any_range)
-    stages = read_stages(path.with_name(STAGE_FILE))
-    if not _names(stages, loaded.digest):
-        printable = "".join(filter(str.isprintable, path.stem)).encode()[:MAX_NAME_BYTES]
-        name = printable.decode(errors="ignore").strip() or "unnamed"
-        stages = (
-            make_record(StageType.TRAINING, name, {"format": "onnx"}, source=None, artifact=loaded.digest),
-        )
-    return loaded, stages
+    return loaded, records_naming(loaded, read_stages(path.with_name(STAGE_FILE)))
+
+
+def records_naming(loaded: AnyGenerator, stages: tuple[StageRecord, ...]) -> tuple[StageRecord, ...]:
+    """Return `stages` if they name the generator's hash, and otherwise one record with what its file says."""
+    if _names(stages, loaded.digest):
+        return stages
+    printable = "".join(filter(str.isprintable, loaded.path.stem)).encode()[:MAX_NAME_BYTES]
+    name = printable.decode(errors="ignore").strip() or "unnamed"
+    facts = {"format": file_format(loaded)}
+    if ancestor := built_in_ancestor(loaded):
+        facts[TRAINED_FROM] = ancestor
+    return (make_record(StageType.TRAINING, name, facts, source=None, artifact=loaded.digest),)
+
+
+def file_format(loaded: AnyGenerator) -> str:
+    """Return the usual suffix of a generator's file, without the dot."""
+    return "onnx" if isinstance(loaded, OnnxGenerator) else "safetensors"
+
+
+def run_folder(generator: Path) -> Path:
+    """Return the folder whose files say how a generator was trained: its own or, for a checkpoint, that of the run."""
+    folder = generator.resolve().parent
+    return folder.parent.parent if folder.parent.name == "checkpoints" else folder
+
+
+def start_of(loaded: AnyGenerator) -> dict[str, str]:
+    """Return what a generator's file says about its starting weights, as the details of a training stage."""
+    if isinstance(loaded, OnnxGenerator):
+        return recorded_start(loaded)
+    return {"start_sha256": loaded.config.start_sha256, "start_parts": loaded.config.start_parts}
+
+
+def built_in_ancestor(loaded: AnyGenerator) -> str | None:
+    """Return the name of the built-in generator from which this one was trained, according to its file."""
+    return trained_from(loaded.digest.hex(), start_of(loaded))
 
 
 def find_generator(source: str | Path) -> Path:

@@ -203,6 +203,13 @@ def _about(network: OnnxNetwork) -> dict[str, Any]:
     return {}
 
 
+def recorded_start(generator: OnnxGenerator) -> dict[str, str]:
+    """Return the hashes of the weights that training started from, if `facechain train` exported the file."""
+    config = _about(generator.network).get("config")
+    names = ("start_sha256", "start_parts") if isinstance(config, dict) else ()
+    return {name: str((config or {}).get(name, "")) for name in names}
+
+
 def _people(about: dict[str, Any]) -> PeopleRule:
     with suppress(KeyError, TypeError, ValueError):
         return PeopleRule(about["config"]["people"])

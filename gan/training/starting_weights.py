@@ -9,19 +9,22 @@ each of them, because the noise of their last batches cancels out (Wortsman et a
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import torch
 
+from ...consensus.audit.model_terms import TRAINED_FROM, trained_from
 from ...consensus.enums_and_permissions import StageType
 from ...media.dataset.layout import STAGE_FILE
-from ..errors import ConfigError, PrivacyError
-from ..faces.load_generator import BUILT_IN, DEFAULT_GENERATOR
+from ...media.files.atomic_write import write_file
+from ..data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - released under this path
+from ..errors import ConfigError, PrivacyError, ProducerError
+from ..faces.load_generator import BUILT_IN, DEFAULT_GENERATOR, built_in_ancestor, run_folder
 from ..faces.onnx_generator import ONNX_FILE
-from ..json_files import read_document
+from ..json_files import canonical_json, read_document
 from ..model.checkpoints import (
-    CHECKPOINTS,
     GENERATOR_FILE,
     LoadedGenerator,
     load_generator,
@@ -33,7 +36,8 @@ from ..model.portrait_file import load_portrait_weights
 from ..provenance_records import read_stages
 
 EMBEDDED = "embedded"
-DATASET_FILE = "dataset.json"
+ANCESTOR_FILE = "ancestor.json"
+ANCESTOR_FORMAT = "facechain-ancestor-1"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +52,8 @@ class StartingWeights:
     """Space-separated hashes of the files that were averaged into `generator`. Empty if it comes from one file."""
     folders: tuple[Path, ...] = ()
     """The folders that the weights came from. Files in them may say which data set the weights were trained on."""
+    ancestor: str | None = None
+    """The built-in generator from which these weights were trained in their turn."""
 
     @property
     def sha256(self) -> str:
@@ -111,17 +117,34 @@ def open_start(*names: str) -> StartingWeights:
     """
     starts = [_open(name) for name in names]
     start = starts[0] if len(starts) == 1 else _mean([start.generator for start in starts])
-    return replace(start, folders=tuple(_folder(each.generator.path) for each in starts))
+    return replace(
+        start,
+        folders=tuple(run_folder(each.generator.path) for each in starts),
+        ancestor=min(filter(None, (_ancestor_of(each.generator) for each in starts)), default=None),
+    )
 
 
-def _folder(generator: Path) -> Path:
-    """Return the folder whose files say how a generator was trained.
+def keep_ancestor(run: Path, start: StartingWeights | None) -> None:
+    """Note the built-in ancestor of a new run's starting weights, because a resumed run no longer has those."""
+    if start is not None and start.ancestor is not None:
+        content = {"format": ANCESTOR_FORMAT, "start_sha256": start.sha256, TRAINED_FROM: start.ancestor}
+        write_file(run / ANCESTOR_FILE, canonical_json(content))
 
-    That is the generator file's own folder or, if the file is a checkpoint, the folder of the whole training
-    run.
-    """
-    folder = generator.resolve().parent
-    return folder.parent.parent if folder.parent.name == CHECKPOINTS else folder
+
+def kept_ancestor(run: Path, config: TrainingConfig) -> str | None:
+    """Return what `keep_ancestor` noted for the run with this configuration."""
+    kept = read_document(run / ANCESTOR_FILE) or {}
+    return kept.get(TRAINED_FROM) if kept.get("start_sha256") == config.start_sha256 else None
+
+
+def _ancestor_of(generator: LoadedGenerator) -> str | None:
+    folder, found = run_folder(generator.path), built_in_ancestor(generator)
+    with suppress(ProducerError, OSError):  # files of these names may be another program's
+        found = found or kept_ancestor(folder, generator.config)
+        for stage in read_stages(folder / STAGE_FILE):
+            if stage.artifact == generator.digest:
+                found = found or trained_from(stage.artifact.hex(), dict(stage.details))
+    return found
 
 
 def _mean(generators: Sequence[LoadedGenerator]) -> StartingWeights:

@@ -8,6 +8,8 @@ RUN/samples/*.png    grids of images from the weight-averaged generator, for fix
 RUN/checkpoints/N/   generator.safetensors, train_state.pt and variety.json after N images
 RUN/tensorboard/     the same rows and grids as TensorBoard events
 RUN/generator.safetensors, RUN/stage.json   the trained generator and its provenance records
+RUN/ancestor.json    the built-in generator behind the starting weights, if those are another run's
+RUN/operator-only/training-images.bin   the hashes of the training images, for the release filter
 RUN/run.lock         held by the process that trains into the folder
 RUN/secret/          with differential privacy: the noise, until the run is over, and the data set's salt
 """
@@ -28,6 +30,7 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
+from ...consensus.audit.model_terms import BUILT_IN_NAMES, TRAINED_FROM
 from ...consensus.enums_and_permissions import StageType
 from ...media.files.atomic_write import write_atomically, write_file
 from ...media.files.synced import make_folders, sync_files
@@ -36,6 +39,7 @@ from ..data.datasets import FaceSet, Pixels, split_by_identity
 from ..data.decode_image import RESIZER
 from ..data.identities import PeopleRule, PeopleSource
 from ..data.person_folders import check_folders_are_people
+from ..data.training_files import write_training_list
 from ..device import Device
 from ..errors import ConfigError, PrivacyError
 from ..faces.contact_sheets import sample_grid
@@ -72,7 +76,7 @@ from .fine_tune_on_feature_sums import AdaptingTrainer
 from .loop import Tick, train
 from .moment_matching import MatchingTrainer
 from .starting_weights import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
-from .starting_weights import StartingWeights
+from .starting_weights import StartingWeights, keep_ancestor, kept_ancestor
 from .step import Trainer
 from .tensorboard_log import FOLDER as EVENTS
 from .tensorboard_log import EventLog
@@ -170,6 +174,9 @@ class TrainingRun:
         if newest is None:
             self.trainer.start_from(start)
         self._prepare(newest)
+        if group.leads:
+            write_training_list(folder, self.training)
+            keep_ancestor(folder, start)
         self._rates: list[tuple[int, float]] = []
         self._events = EventLog(folder, images_seen=self.trainer.images_seen) if group.leads else None
 
@@ -405,7 +412,11 @@ class TrainingRun:
             artifact = SecretFolder.of(self.folder).commit(digest)
             facts["artifact"] = "salted commitment"
         dataset = make_record(StageType.DATASET, str(name), facts, source=None, artifact=artifact)
-        start = {"start_sha256": self.config.start_sha256, "start_parts": self.config.start_parts}
+        start = {
+            "start_sha256": self.config.start_sha256,
+            "start_parts": self.config.start_parts,
+            TRAINED_FROM: kept_ancestor(self.folder, self.config),
+        }
         facts = {
             "preset": self.config.preset,
             "images_seen": self.trainer.images_seen,
@@ -418,8 +429,9 @@ class TrainingRun:
             "discriminator_parameters": parameter_count(self.trainer.discriminator),
             **self.privacy_facts(),
         }
+        prefix = "custom-" if self.config.preset in BUILT_IN_NAMES.values() else ""
         training = make_record(
-            StageType.TRAINING, self.config.preset, facts, source=dataset.label, artifact=model
+            StageType.TRAINING, prefix + self.config.preset, facts, source=dataset.label, artifact=model
         )
         return (dataset, training)
 

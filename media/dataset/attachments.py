@@ -39,6 +39,7 @@ class AttachmentKind(StrEnum):
 
     LABELS = "published_labels"
     FILE_LIST = "file_list"
+    MODEL = "model_file"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,9 +8,9 @@ from typing import Final
 from ...consensus.audit.model_terms import CELEBA_GENERATORS
 from ..portraits.recipe import PORTRAITS_SHA256
 from .cards import v3
-from .cards.model_facts import ModelFacts
 from .cards.v2 import CELEBA
 from .cards.v3 import VARIETIES
+from .model_facts import ModelFacts
 
 __all__ = ["CELEBA", "PORTRAITS", "VARIETIES", "ModelFacts", "facts_of"]
 

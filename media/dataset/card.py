@@ -12,12 +12,12 @@ import time
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
 from ...consensus.base.unicode_versions import NEWEST
 from ..files.atomic_write import write_file
 from ..portraits.options import ATTRIBUTES
-from .cards.model_facts import ModelFacts
+from .cards.contents import CardContents
 from .cards.v1 import Wording1
 from .cards.v2 import (
     ABOUT_TITLES,
@@ -45,6 +45,8 @@ from .croissant import (
     with_publication,
 )
 from .layout import CARD_FILE, CROISSANT_FILE, METADATA_FILE
+from .model_facts import ModelFacts
+from .model_record import ModelRecord
 from .people import PERSON_ID
 from .registration_file import FolderRegistration
 from .table import read_text
@@ -87,45 +89,10 @@ _HEADING: Final = re.compile(
 )
 
 
-class ModelRecord(Protocol):
-    """A training stage, signed or not."""
-
-    @property
-    def name(self) -> str:
-        """The model's name."""
-
-    @property
-    def artifact(self) -> bytes:
-        """The hash of the model's weights, or zeros."""
-
-    @property
-    def details(self) -> tuple[tuple[str, str], ...]:
-        """The stage's details."""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DataCard:
-    """What a data card says about a batch."""
+class DataCard(CardContents):
+    """The contents of a data card, with the version of its wording."""
 
-    title: str
-    """What the batch has, such as "24 synthetic faces". It is the heading, unless there is a `batch_title`."""
-    images_hash: bytes
-    """Any hash that differs for other images."""
-    model: ModelRecord | None
-    terms: str | None
-    is_declared: bool
-    """Whether another program made the images."""
-    columns: Mapping[str, str]
-    """The meaning of each label, in Markdown."""
-    suffixes: tuple[str, ...] = (".png",)
-    notes: tuple[str, ...] = ()
-    """Further paragraphs, as plain text."""
-    variety: str | None = None
-    """The variety of a batch of portraits."""
-    batch_title: str | None = None
-    """The title that the author gave the batch, as plain text."""
-    author: str | None = None
-    """The author's name or key as plain text, which is shown with `batch_title`."""
     version: int = CARD_VERSION
     unicode: int = NEWEST
     """See `Wording2.unicode`."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.batch_versions import version_number
-from ...consensus.audit.model_terms import has_declared_origin, registered_terms
+from ...consensus.audit.model_terms import has_declared_origin, registered_terms, without_inherited_credit
 from ...consensus.base.unicode_versions import NEWEST, VERSIONS, version_of
 from ..formats.identification import JPEG, format_of
 from ..portraits.recipe import names_portraits
@@ -23,6 +23,8 @@ from .chain_labels import ChainLabels
 from .croissant import Published
 from .layout import CARD_FILE, IMAGES, METADATA_FILE, REGISTRATION_FILE
 from .link import checked_link
+from .model_privacy import card_reports
+from .published_model import PublishedModel
 from .registration_file import FolderRegistration, encode_registration
 from .table import FILE_NAME, encode_row, image_stem
 from .table_summary import TableSummarizer
@@ -183,6 +185,7 @@ class FolderWriter:
                 replace(registration, batch=batch, link=checked),
                 replace(card, images_hash=batch),
             )
+        registration = replace(registration, terms=card.terms)
         parts = [part.provenance for part in self._batch.parts]
         published = Published(
             batch=registration.batch,
@@ -208,13 +211,19 @@ class FolderWriter:
 
     def _card(self, version: int, unicode: int) -> DataCard:
         batch, provenance, wording = self._batch, self._batch.provenance, WORDINGS[version]
+        terms, published = self._registration.terms, PublishedModel.of(provenance)
+        reports = card_reports(provenance.stages, model=provenance.header.model, author=provenance.author)
+        if not (wording.INHERITS_CREDIT or names_portraits(provenance)):
+            terms = without_inherited_credit(terms)
         return DataCard(
             title=wording.summary(self._images, (part.provenance.claimed_as for part in batch.parts)),
             batch_title=title_of(provenance, unicode),
             author=_author_of(batch, unicode),
             images_hash=batch.id,
             model=None if provenance.model is None else provenance.model.stage,
-            terms=self._registration.terms,
+            terms=terms,
+            model_file=None if published is None else published.name,
+            reports=tuple(fact.stage for fact in reports),
             is_declared=has_declared_origin(provenance),
             variety=self._chain.variety,
             columns=wording.column_meanings(self._derived, self._authored),

@@ -15,7 +15,7 @@ from ...consensus.enums_and_permissions import StageType
 
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import StageFact
-    from .card import ModelRecord
+    from .model_record import ModelRecord
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
 _LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")

@@ -9,9 +9,11 @@ Source: C2PA technical specification 2.4, sections "Actions" (`softwareAgent`) a
 from __future__ import annotations
 
 import base64
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, Self
 
+from ...consensus.audit.model_terms import BUILT_IN_NAMES, trained_from
 from ...consensus.base.encoding import as_text
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import HASH_BYTES
@@ -96,6 +98,23 @@ def version_in(stage: Stage) -> str | None:
 def model_label(name: str, version: str | None) -> str:
     """Format a model's name and optional version for display."""
     return f"{name}, version {version}" if version else name
+
+
+def distinct_name(name: str, weights: bytes, details: Mapping[str, str]) -> str:
+    """Return a registered model's name so that nobody takes it for a built-in generator that it is not."""
+    remarks, plain = [], name.strip().casefold()
+    if any(weights) and plain in BUILT_IN_NAMES.values() and BUILT_IN_NAMES.get(weights.hex()) != plain:
+        remarks.append("not the built-in one")
+    if trained_from(weights.hex(), details) == "portraits":
+        remarks.append("trained from portraits")
+    return f"{name} ({', but '.join(remarks)})" if remarks else name
+
+
+def name_in(stage: Stage) -> str:
+    """Return the name under which a stage is shown. That of a model is its `distinct_name`."""
+    if stage.stage_type is not StageType.TRAINING:
+        return stage.name
+    return distinct_name(stage.name, stage.artifact, dict(stage.details))
 
 
 def _check_text(field: str, text: str, max_bytes: int) -> None:

@@ -7,7 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.model_terms import DECLARED_ORIGIN, generation_details, has_declared_origin
+from ...consensus.audit.model_terms import (
+    DECLARED_ORIGIN,
+    PORTRAITS_GENERATOR,
+    generation_details,
+    has_declared_origin,
+)
 from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.payloads import ImageBatch, Stage
 from ...consensus.statement import ABSENT, Statement, seed_commitment
@@ -17,7 +22,7 @@ from .options import PortraitOptions
 if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
 
-PORTRAITS_SHA256: Final = bytes.fromhex("40d597bca7c3a23dba01c08144614a6441faa3c528d883af532324cfc78b6ecc")
+PORTRAITS_SHA256: Final = bytes.fromhex(PORTRAITS_GENERATOR)
 """The hash of the built-in generator `portraits`. A model is recognised by it, since anybody can use the name."""
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.combine_registrations import Result, author_label, objections, result_of
 from ...consensus.audit.revocation import Cause
-from ..marks.generator_model import model_label, version_in
+from ..marks.generator_model import model_label, name_in, version_in
 from ..matching.comparison import ComparisonOutcome
 from .results import Confidence, Finding, Signal, SignalResult
 from .sentence_formatting import on_date, sentence, share_and_place
@@ -417,4 +417,4 @@ def _model(provenance: Provenance) -> str:
     if provenance.model is None:
         return " (no model named)"
     stage = provenance.model.stage
-    return f" (model: {model_label(stage.name, version_in(stage))})"
+    return f" (model: {model_label(name_in(stage), version_in(stage))})"

@@ -10,6 +10,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from ...consensus.base.exit_codes import ExitCode
+from ..marks.generator_model import name_in
 
 if TYPE_CHECKING:
     from ...consensus.audit.combine_registrations import Result
@@ -160,7 +161,7 @@ class VerdictRegistration:
             author=provenance.author,
             author_name=provenance.author_name,
             time_ms=provenance.block_time_ms,
-            model=None if provenance.model is None else provenance.model.stage.name,
+            model=None if provenance.model is None else name_in(provenance.model.stage),
             batch=provenance.batch,
             record=provenance.record_index,
             height=provenance.height,

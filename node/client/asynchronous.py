@@ -362,6 +362,7 @@ class AsyncNodeClient:
         *,
         count: int | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
+        include_model: bool = False,
     ) -> FetchedBatch:
         """Download a published batch as a data set, and check each file against the chain. See `is_complete`.
 
@@ -376,6 +377,7 @@ class AsyncNodeClient:
             folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
                 Default: a folder in the current one that is named after the batch's title.
             count: take only this many images from the start, and the remaining ones of the last person.
+            include_model: also get the generator's file, if its author has published it. It is not run.
             on_progress: called from other threads with the step's name, the count done and the total.
 
         Raises:
@@ -386,7 +388,12 @@ class AsyncNodeClient:
         from .fetching.fetch import fetch_and_remember
 
         return await fetch_and_remember(
-            self._node_and_network(), batch, folder, count=count, on_progress=on_progress
+            self._node_and_network(),
+            batch,
+            folder,
+            count=count,
+            include_model=include_model,
+            on_progress=on_progress,
         )
 
     async def compliance(

@@ -15,8 +15,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.anonymization_review_claims import describe_review
 from ...consensus.audit.model_terms import image_terms, model_terms
+from ...consensus.audit.privacy_claims import compared_with
 from ...media.dataset.download_size import rounded_size
-from ...media.marks.generator_model import VERSION_DETAIL, model_label
+from ...media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
 from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
 from ..api.base.hidden_text import HIDDEN_NAME
 from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
@@ -51,7 +52,15 @@ def batch_terms(model: object, trail: Mapping[str, Any]) -> str | None:
 
 def stage_label(stage: Mapping[str, Any]) -> str:
     """Return the name to display for a step in making images, such as a trained model, with its version if it has one."""
-    return model_label(stage["name"], stage["details"].get(VERSION_DETAIL))
+    name, details = stage["name"], stage["details"]
+    if stage["stage_type"] == "training":
+        name = distinct_name(name, bytes.fromhex(stage["artifact"] or ""), details)
+    return model_label(name, details.get(VERSION_DETAIL))
+
+
+def filter_reference(stage: Mapping[str, Any]) -> str:
+    """Return the phrase that says with which faces a release filter compared."""
+    return compared_with(stage.get("details", {}))
 
 
 def is_named(stage: object) -> bool:
@@ -120,7 +129,7 @@ def environment() -> Environment:
     made.filters.update(
         on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label, review=review
     )
-    made.filters.update(rounded_size=rounded_size)
+    made.filters.update(rounded_size=rounded_size, filter_reference=filter_reference)
     made.globals.update(static_version=static_version(), terms=TERMS, batch_terms=batch_terms)
     return made
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
@@ -15,6 +15,7 @@ from ..api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
 from ..index.batch_groups import PREFIX_DIGITS_MIN
 from ..index.catalogue import Catalogue
 from ..index.search_text import search_form
+from ..index.stage_index import shown_label
 from ..proofs.key_names import names_of
 from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
 from ..store.schema import Table
@@ -104,7 +105,11 @@ def find_models(snapshot: ChainSnapshot, catalogue: Catalogue, text: str) -> lis
         if all(word in search_form(label) for word in words)
         and snapshot.text.model_name(entry.id, label) is not None
     ]
-    return sorted(found, key=lambda result: len(result.label))[:FOUND_MAX]
+    shortest = sorted(found, key=lambda result: len(result.label))[:FOUND_MAX]
+    return [
+        replace(item, label=shown_label(snapshot.chain, bytes.fromhex(item.name), item.label))
+        for item in shortest
+    ]
 
 
 def _named(snapshot: ChainSnapshot, wanted: str) -> Iterator[SearchResult]:

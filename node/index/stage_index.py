@@ -18,7 +18,7 @@ from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.enums_and_permissions import Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StageEntry
-from ...media.marks.generator_model import VERSION_DETAIL, model_label
+from ...media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
 from ..store.schema import Table
 from .block_index import BlockIndex, HasChain, IndexedStatement, IndexIncomplete, place_at, position_of
 from .chain_index import ChainReader, MeasurementSeries
@@ -50,6 +50,13 @@ class CatalogueEntry:
 def label_of(model: Stage) -> str:
     """Return a model's name with its version."""
     return model_label(model.name, dict(model.details).get(VERSION_DETAIL))
+
+
+def shown_label(chain: ChainReader, model: bytes, indexed: str) -> str:
+    """Add to a model's `indexed` label what tells it from a built-in generator. A pruned model keeps that label."""
+    stored = chain.statement(model)
+    stage = None if stored is None else stored[1].decode_payload()
+    return model_label(name_in(stage), version_in(stage)) if isinstance(stage, Stage) else indexed
 
 
 class StageIndex(BlockIndex):

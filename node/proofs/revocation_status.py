@@ -176,9 +176,9 @@ class RevocationReader:
         """Return whether a batch is verified, withdrawn or disputed."""
         return result_of(self.of_batch(batch, header, measurements=False))
 
-    def sources_of(self, header: BatchHeader) -> tuple[StageFact, ...]:
-        """Return the stages that a batch names, and those that they build on."""
-        return self._stages(batch_references(header), ABSENT)
+    def sources_of(self, header: BatchHeader, *, measurements: bool = False) -> tuple[StageFact, ...]:
+        """Return the stages that a batch names, those that they build on, and optionally its model's `measurements`."""
+        return self._stages(batch_references(header), header.model if measurements else ABSENT)
 
     def _read_batch(self, place: Place) -> _BatchFacts | None:
         statement = self._chain.statement_at(place)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from .model_facts import ModelFacts
+from ..model_facts import ModelFacts
 from .v2 import PORTRAITS, Wording2
 
 _SKIN: Final = (

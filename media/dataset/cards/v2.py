@@ -17,14 +17,15 @@ from ...portraits.options import ATTRIBUTES
 from ...portraits.recipe import PORTRAITS_SHA256
 from ..croissant import Description
 from ..layout import IMAGES, METADATA_FILE, PROOF_FILE
+from ..model_facts import ModelFacts
 from ..people import PERSON, PERSON_ID
 from ..table import CLUSTER, FILE_NAME
-from .model_facts import ModelFacts
 
 if TYPE_CHECKING:
-    from ..card import DataCard, ModelRecord
+    from ..model_record import ModelRecord
     from ..registration_file import FolderRegistration
     from ..table_summary import TableSummary
+    from .contents import CardContents
 
 NO_LICENSE: Final = "Not stated. Ask the author before you use the images."
 """Croissant requires a licence. This stands in for it if a batch has no terms."""
@@ -134,6 +135,8 @@ class Wording2:
     """The version of Unicode in the Python that wrote the texts. Release 0.8.0 left out what that did not know."""
 
     DEPENDS_ON_PYTHON: ClassVar[bool] = True
+    INHERITS_CREDIT: ClassVar[bool] = False
+    """Whether a model that was trained from `portraits` has terms because of that."""
     VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
     INSTALL_STEPS: ClassVar[str] = INSTALL_STEPS
     NO_LICENSE: ClassVar[str | None] = NO_LICENSE
@@ -143,7 +146,7 @@ class Wording2:
     KNOWS_VERSIONS: ClassVar[bool] = False
     """Whether the Croissant file has a citation and a version, and a version goes by its own id."""
 
-    def facts(self, card: DataCard) -> ModelFacts | None:
+    def facts(self, card: CardContents) -> ModelFacts | None:
         """Return what the card says about the generator, if it is a built-in one that made the images."""
         if card.model is None or card.is_declared:
             return None
@@ -174,7 +177,7 @@ class Wording2:
             return ()
         return (f"These labels are missing, because only the author has them: {', '.join(missing_labels)}.",)
 
-    def card_text(self, card: DataCard, table: TableSummary) -> str:
+    def card_text(self, card: CardContents, table: TableSummary) -> str:
         """Return the card of a batch that has no title and is not registered."""
         by_meaning: dict[str, list[str]] = {}
         for name, meaning in card.columns.items():
@@ -201,7 +204,7 @@ class Wording2:
         ]
         return "\n".join(lines) + "\n"
 
-    def description(self, card: DataCard) -> Description:
+    def description(self, card: CardContents) -> Description:
         """Return what a Croissant file says about the batch of a card."""
         terms = card.terms or self.NO_LICENSE
         model = (
@@ -281,7 +284,7 @@ class Wording2:
     def _installation(self) -> Iterable[str]:
         return "### Install facechain", f"{INSTALL_WARNING} {self.INSTALL_STEPS}", f"    {INSTALL_COMMAND}"
 
-    def _make_up(self, card: DataCard, table: TableSummary) -> Iterator[str]:
+    def _make_up(self, card: CardContents, table: TableSummary) -> Iterator[str]:
         if card.variety is None:
             return
         yield "## Make-up\n"
@@ -297,14 +300,14 @@ class Wording2:
         is_celeba = model.artifact.hex() in CELEBA_GENERATORS
         return "celeba-32" if is_celeba else model_label(model.name, dict(model.details).get(VERSION_DETAIL))
 
-    def _credits(self, card: DataCard) -> Iterator[str]:
+    def _credits(self, card: CardContents) -> Iterator[str]:
         terms = card.terms or ""
         if PORTRAITS_TERMS in terms or (card.model is not None and card.model.artifact == PORTRAITS_SHA256):
             yield FAIRFACE_CREDIT
         if CELEBA_TERMS in terms:
             yield CELEBA_CREDIT
 
-    def _origin(self, card: DataCard) -> Iterator[str]:
+    def _origin(self, card: CardContents) -> Iterator[str]:
         generator, model, terms = "not recorded", card.model, card.terms or ""
         if model is not None:
             weights, generator = model.artifact.hex(), self._as_text(self._model_name(model))
@@ -337,7 +340,7 @@ def _section(*paragraphs: str) -> str:
     return "\n\n".join((BEGIN, "## Registration", *paragraphs, END))
 
 
-def _header(card: DataCard, table: TableSummary) -> Iterator[str]:
+def _header(card: CardContents, table: TableSummary) -> Iterator[str]:
     contents = sha256(card.images_hash + bytes.fromhex(table.sha256)).hex()
     yield "---"
     yield f"license: {license_of(card.terms)}"
@@ -354,7 +357,7 @@ def _header(card: DataCard, table: TableSummary) -> Iterator[str]:
     yield "tags:\n- synthetic\n---"
 
 
-def _unknown_suffixes(card: DataCard) -> Iterator[str]:
+def _unknown_suffixes(card: CardContents) -> Iterator[str]:
     if unknown := [suffix[1:].upper() for suffix in card.suffixes if suffix in _NOT_LOADED]:
         yield (
             f"\n**`datasets` cannot load the {' and '.join(unknown)} images.** "

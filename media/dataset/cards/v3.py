@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final
 
+from ....consensus.audit.model_terms import CELEBA_GENERATORS, FROM_PORTRAITS_TERMS, trained_from
 from ....consensus.base.unicode_versions import is_control
+from ...marks.generator_model import VERSION_DETAIL, distinct_name, model_label
+from ..model_facts import ModelFacts
+from ..model_privacy import privacy_rows
 from . import v2
-from .model_facts import ModelFacts
+
+if TYPE_CHECKING:
+    from ..model_record import ModelRecord
+    from .contents import CardContents
 
 INSTALL_STEPS: Final = (
     "Ask the data set's author or the node's operator for facechain's wheel or source folder. Generating images again "
@@ -41,15 +48,54 @@ _STUDIO_LINEAGE: Final = (*_TRAINING, _STUDIO_FIT, _RESTRICTED.format("ImageNet,
 
 PORTRAITS: Final = replace(v2.PORTRAITS, lineage=_STUDIO_LINEAGE)
 """The facts about `portraits` with all its varieties."""
+FROM_PORTRAITS: Final = ModelFacts(
+    lineage=(
+        "The author trained this model from the built-in generator portraits, which the next points describe.",
+        *_STUDIO_LINEAGE,
+    ),
+    biases=("The model may have the biases of portraits, and those of the author's training data.",),
+    limits=("What was measured for portraits does not hold for this model.",),
+    privacy=v2.PORTRAITS.privacy,
+)
 
 
 class Wording3(v2.Wording2):
     """Version 3 says what a proof covers, and names the terms of what is behind `portraits`."""
 
     DEPENDS_ON_PYTHON = False
+    INHERITS_CREDIT = True
     KNOWS_VERSIONS = True
     VARIETIES: ClassVar[Mapping[str, str]] = VARIETIES
     INSTALL_STEPS = INSTALL_STEPS
+
+    def facts(self, card: CardContents) -> ModelFacts | None:
+        model = None if card.is_declared else card.model
+        if model is not None and trained_from(model.artifact.hex(), dict(model.details)) == "portraits":
+            return FROM_PORTRAITS
+        return super().facts(card)
+
+    def _model_name(self, model: ModelRecord) -> str:
+        if model.artifact.hex() in CELEBA_GENERATORS:
+            return super()._model_name(model)
+        details = dict(model.details)
+        return model_label(distinct_name(model.name, model.artifact, details), details.get(VERSION_DETAIL))
+
+    def _credits(self, card: CardContents) -> Iterator[str]:
+        inherited = [v2.FAIRFACE_CREDIT] if FROM_PORTRAITS_TERMS in (card.terms or "") else []
+        yield from dict.fromkeys((*inherited, *super()._credits(card)))
+
+    def _origin(self, card: CardContents) -> Iterator[str]:
+        yield from super()._origin(card)
+        if card.terms == FROM_PORTRAITS_TERMS:
+            yield "- **Further terms:** not stated, so ask the author before you use the images"
+        if card.model_file is not None:
+            yield (
+                "- **Generator's file:** published. `facechain fetch` gets it with `--include-model`. To see whether it "
+                f"gives these images, add `--regenerate --generator {card.model_file}` to `facechain verify` or `audit`. "
+                "A match does not rule out a photograph, because a generator can store one."
+            )
+        for heading, text in privacy_rows(card.model, card.reports):
+            yield f"- **{heading}:** {self._as_text(text)}"
 
     def _portrait_facts(self, variety: str | None, /) -> ModelFacts:
         if variety is None:

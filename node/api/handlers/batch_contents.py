@@ -22,6 +22,7 @@ from ....consensus.withhold_or_erase_requests import Publication
 from ....media.dataset.chain_labels import ChainLabels
 from ....media.dataset.fetched_texts import FolderWriter, image_file_name
 from ....media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
+from ....media.dataset.model_privacy import card_reports
 from ....media.dataset.published_labels import PublishedLabels, RecordedFile
 from ....media.dataset.table import FILE_NAME, encode_row
 from ....media.dataset.zip_stream import DeflatedFile, ZipStream
@@ -218,8 +219,10 @@ def proven_batch(
 
 def hides_card(snapshot: ChainSnapshot, parts: Sequence[bytes], header: BatchHeader) -> bool:
     """Return whether this node hides a batch, or text that its card has. A zip cannot leave that text out."""
-    sources = snapshot.revocations().sources_of(header)
-    stages = (fact.id for fact in sources if fact.stage.stage_type in _CARD_STAGES)
+    sources = snapshot.revocations().sources_of(header, measurements=True)
+    stages = [fact.id for fact in sources if fact.stage.stage_type in _CARD_STAGES]
+    if (entry := snapshot.state.stage(parts[0])) is not None:
+        stages += (fact.id for fact in card_reports(sources, model=header.model, author=entry.author))
     return all(map(snapshot.text.hides, parts)) or any(map(snapshot.text.hides, stages))
 
 

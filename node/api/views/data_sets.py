@@ -19,6 +19,7 @@ from ...image_store.label_status import is_any_withdrawn
 from ...index.batch_groups import PREFIX_DIGITS_MIN
 from ...index.block_index import IndexIncomplete
 from ...index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
+from ...index.stage_index import shown_label
 from ...proofs.key_names import names_of
 from ...store.schema import Table
 from ..base.chain_snapshot import ChainSnapshot, TipCache
@@ -140,7 +141,8 @@ class DataSetReader:
             "title": entry.title,
             "author": first.author.hex(),
             "author_name": names.get(first.author),
-            "model": entry.model,
+            "model": entry.model
+            and shown_label(self._snapshot.chain, entry.parts[0].header.model, entry.model),
             "terms": self.terms(first.header),
             "images": summary.registered,
             **common_size(part.header for part in entry.parts),

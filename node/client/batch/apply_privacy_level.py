@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from ....consensus.image_records import Records
 from ....consensus.withhold_or_erase_requests import Publication
+from ....media.dataset.published_model import NOT_FOR_PRIVATE, PublishedModel
 from ....media.files.image_finder import join_names
 from .batch_rejection import BatchRejected
 
@@ -42,6 +43,8 @@ def apply_publication(folder: BatchFolder, *, private: bool, unpublished: bool, 
         found = folder.disclosures if upload else ()
         warnings = (DISCLOSED.format(what=what, names=join_names(names)) for what, names in found)
         return replace(folder, warnings=(*folder.warnings, *warnings))
+    if any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
+        raise BatchRejected(NOT_FOR_PRIVATE, advice=f"produce {folder.path} again without that option")
     if publication is Publication.UNPUBLISHED and folder.micro_batch:
         raise BatchRejected(
             f"{folder.path} is a produced batch, whose seed would be public and lets anyone generate its images",

@@ -28,7 +28,8 @@ async def with_model(
         is_built_in = named is not None and named.stage.artifact.hex() in BUILT_IN_NAMES
         why = "it comes with facechain" if is_built_in else "the author has not published it with this batch"
         return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
-    tree, total = TreeWriter(fetched.path, batch.provenance.block_time_ms), model.content.size_bytes
+    tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry])
+    total = model.content.size_bytes
     files = AttachmentFiles(
         client, batch.parts[0].id, tree, lambda done: on_progress("attached bytes", done, total)
     )

@@ -31,7 +31,8 @@ _VARYING: Final = re.compile(
 )
 """Matches what differs between two runs of `fetch`: hashes, counts, the date, the link's node and the author's name."""
 _OCCASIONAL: Final = re.compile(
-    r"""-[ ]\*\*Link:\*\*[ ]<> | "(url|name)":[ ]"" | These[ ]labels[ ]are[ ]missing,.* | (-[ ]|")images?/\*?\.?\w+"?""",
+    r"""-[ ]\*\*Privacy[ ]report:\*\*.*[ ]That[ ]is[ ]the[ ]author's[ ]claim\.(?:[ ]Warning:.*)?
+    | -[ ]\*\*Link:\*\*[ ]<> | "(url|name)":[ ]"" | These[ ]labels[ ]are[ ]missing,.* | (-[ ]|")images?/\*?\.?\w+"?""",
     re.VERBOSE,
 )
 """Matches the lines that one run may write, and the next one not."""

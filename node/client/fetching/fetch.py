@@ -22,6 +22,7 @@ from ....media.dataset.fetched_texts import FetchedTexts, fetched_texts, registr
 from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
 from ....media.dataset.link import BatchLink
 from ....media.dataset.people import PERSON, PERSON_ID
+from ....media.dataset.published_model import PublishedModel
 from ....media.dataset.registration_file import read_registration
 from ....media.dataset.table import read_metadata
 from ....media.dataset.title import title_of
@@ -29,6 +30,7 @@ from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.files.listed_paths import OWN_PROOF
+from ....media.marks.generator_model import name_in
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
 from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
@@ -41,6 +43,7 @@ from ..base.links import batch_link
 from ..base.versions import newer_version
 from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
+from .authors_model import with_model
 from .data_set_files import claim_folder, holds_fetched, save_texts
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
@@ -77,6 +80,7 @@ async def fetch_and_remember(
     *,
     count: int | None,
     on_progress: Progress,
+    include_model: bool = False,
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
 
@@ -116,6 +120,7 @@ async def fetch_and_remember(
                     )
                 )
             fetched = replace(fetched, newer_version=await newer_version(client, found.parts[0].id))
+            fetched = await with_model(client, found, fetched, on_progress) if include_model else fetched
         except UnreachableError as error:
             if type(error) is UnreachableError:
                 error.advice = "run the command again to continue, or name another node with --api"
@@ -362,7 +367,8 @@ def _result(
         network_id=registration.network_id,
         author=registration.author,
         author_name=batch.provenance.author_name,
-        model=None if model is None else model.stage.name,
+        model=None if model is None else name_in(model.stage),
+        is_model_published=PublishedModel.of(batch.provenance) is not None,
         names_portraits=names_portraits(batch.provenance),
         terms=registration.terms,
         title=title_of(batch.provenance),

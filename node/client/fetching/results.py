@@ -64,7 +64,10 @@ class FetchedBatch:
     attachments: int | None = None
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
-    """The attachments, or the file list, that the node did not send."""
+    """The attachments, the file list or the requested model, if the node did not send them."""
+    is_model_published: bool = False
+    model_file: str | None = None
+    """The name of the generator's file in the folder, if it was requested and has the registered hash."""
 
     @property
     def images(self) -> int:

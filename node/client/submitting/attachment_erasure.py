@@ -28,6 +28,10 @@ _STILL_LISTED: Final = (
     "the file list and the attachments of batch {batch} may still mention what is {done}. "
     "To delete them from the node, run `facechain erase {batch} --attachments`"
 )
+_CAN_REDRAW: Final = (
+    "batch {batch} has published its model, with which anybody can redraw an erased image. To delete the model from "
+    "the node, run `facechain erase {batch} --attachments`, and the same for each other batch that has it"
+)
 _LABELS_GO: Final = (
     "nodes also delete the published labels of batch {batch}, for all its images. "
     "To publish those of the other images again, produce a new batch from them with --publish-labels"
@@ -100,6 +104,8 @@ async def attachment_warnings(
                 warnings.append(
                     _STILL_LISTED.format(batch=batch, done="erased" if is_erasure else "withdrawn")
                 )
+            if AttachmentKind.MODEL in kinds and is_erasure:
+                warnings.append(_CAN_REDRAW.format(batch=batch))
             if AttachmentKind.LABELS in kinds and is_erasure:
                 warnings.append(_LABELS_GO.format(batch=batch))
     return warnings

@@ -98,17 +98,22 @@ async def send_folder(
             lambda done: on_progress("attached bytes", done, total),
         )
     except ClientError as error:
-        state, reason = state_of(error), error.diagnostics()
-        may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
-        if state is UploadState.NOT_TAKEN:
-            reason = "this node takes none; it must store images, and be newer than release 0.8.0"
-        retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
-        result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
-        return result, f"the file list or attachments were {result.attachments}{retry}"
+        return not_uploaded(images, error, "the file list or attachments were")
     warning = f"the node takes no erased, withdrawn, hidden or unpublished image as an attachment: {join_names(refused)}"
     return replace(
         images, attachments=ATTACHMENTS_HELD, attachments_failed=False
     ), warning if refused else None
+
+
+def not_uploaded(images: UploadResult, error: ClientError, subject: str) -> tuple[UploadResult, str]:
+    """Return the result of a failed upload of attached files, and a warning that begins with `subject`."""
+    state, reason = state_of(error), error.diagnostics()
+    may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
+    if state is UploadState.NOT_TAKEN:
+        reason = "this node takes none; it must store images, and be newer than release 0.8.0"
+    retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
+    result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
+    return result, f"{subject} {result.attachments}{retry}"
 
 
 async def lacks_attachments(

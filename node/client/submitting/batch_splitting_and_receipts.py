@@ -282,6 +282,8 @@ class SubmissionReceipt:
     """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
     has_earlier_model: bool = False
     """Whether the batch names a model that was already on the chain. An audit shows that model's terms."""
+    model_file: str | None = None
+    """The name of the generator's file, if the batch publishes it. `upload.attachments` says whether the node has it."""
     replaces: bytes | None = None
     """The id of the first part of the batch that this one is a newer version of."""
     is_version: bool = False
@@ -354,6 +356,7 @@ class SubmissionReceipt:
             "folder": None
             if self.folder is None
             else asdict(self.folder) | {"examples": list(self.folder.examples)},
+            "model_file": self.model_file,
             "link": self.link,
             "replaces": None if self.replaces is None else self.replaces.hex(),
             "withdrawn": self.withdrawn,

@@ -18,7 +18,9 @@ from ....consensus.image_records import Records
 from ....consensus.payloads import ImageBatch
 from ....consensus.statement import Statement
 from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.layout import MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
+from ....media.dataset.batch_file import read_batch_file
+from ....media.dataset.layout import BATCH_FILE, MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
+from ....media.dataset.published_model import MODEL_FILES, PublishedModel
 from ....media.dataset.registration_file import read_registration
 from ....media.errors import FileRejected
 from ..base.asyncio_bridge import in_thread
@@ -26,6 +28,7 @@ from ..base.errors import CheckFailedError, ClientError
 from .file_upload import files_at_node
 from .label_upload import labels_at_node
 from .lost_batches import batch_height
+from .model_upload import model_at_node
 from .thumbnails_and_privacy_warnings import publication_of
 from .upload_result import UploadResult, UploadState
 
@@ -73,6 +76,7 @@ class Delivered:
     is_encrypted: bool = False
     files: UploadState
     labels: UploadState
+    model: UploadState = UploadState.NONE_DUE
 
     @classmethod
     def of_receipt(cls, group: OutboxBatch) -> Delivered | None:
@@ -100,7 +104,7 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
     1. The batch is registered.
     2. The entry in the outbox is archived only when no reorganisation can lose the batch.
     3. The node has the files that others are to get and cannot regenerate.
-    4. The node has the published labels.
+    4. The node has the published labels and the published model.
     5. The author has the seed of a batch that is not public.
     """
     if not batch.is_registered:  # 1
@@ -111,8 +115,9 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
         return (
             f"its files {_PROBLEMS[batch.files]}, and {loss} cannot be regenerated exactly. {_advice(batch)}"
         )
-    if not batch.labels.is_delivered:  # 4
-        return f"its published labels {_PROBLEMS[batch.labels]}. {_advice(batch)}"
+    for what, state in (("labels", batch.labels), ("model's weights", batch.model)):  # 4
+        if not state.is_delivered:
+            return f"its published {what} {_PROBLEMS[state]}. {_advice(batch)}"
     if batch.is_public:
         return None
     if not folder.is_seed_kept:  # 5
@@ -121,7 +126,7 @@ def reason_to_keep(batch: Delivered, folder: FolderContents | None) -> str | Non
 
 
 def _advice(batch: Delivered) -> str:
-    if UploadState.WITHDRAWN in {batch.files, batch.labels}:
+    if UploadState.WITHDRAWN in {batch.files, batch.labels, batch.model}:
         return "If the withdrawal is final, delete the folder yourself"
     command = "facechain submit --encrypt" if batch.is_encrypted else "facechain submit"
     return f"Upload them with `{command}`, or delete the folder yourself"
@@ -180,7 +185,16 @@ class FolderGuard:
             batch = await _confirmed(client, batch, needed)
         else:
             batch = _unconfirmed(batch)
+        if (model := await in_thread(_model_in, folder)) is not None:
+            batch = replace(batch, model=await model_at_node(client, batch.parts[0], model))
         return reason_to_keep(batch, contents)
+
+
+def _model_in(folder: Path) -> PublishedModel | None:
+    if not any((folder / name).exists() for name in MODEL_FILES):
+        return None
+    stage = read_batch_file(folder / BATCH_FILE).own_stage("clustering")
+    return None if stage is None else PublishedModel.in_stage(stage["details"])
 
 
 def _most_open(groups: Sequence[OutboxBatch], network: bytes | None) -> tuple[Delivered, Records] | None:

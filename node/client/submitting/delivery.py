@@ -42,6 +42,7 @@ from .batch_titles import TitleFixedError, author_name, check_registered_title
 from .file_upload import send_objects
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
+from .model_upload import send_model
 from .pending_erasures import PendingErasures
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .sequence_numbers import is_superseded, next_sequence, signing_lock
@@ -98,6 +99,14 @@ Progress = Callable[[str, int, int], None]
 
 class BatchDelivery:
     """Sends one batch of images to a node and tracks its progress. The batch is already saved on disk (the outbox)."""
+
+    # `_prepare` sets these, once the node has answered.
+    draft: Draft
+    _keys: Sequence[bytes]
+    _upload: UploadResult
+    _stage_items: tuple[StatementProgress, ...]
+    _part_items: tuple[StatementProgress, ...]
+    _given_link: str | None
 
     def __init__(
         self,
@@ -368,6 +377,7 @@ class BatchDelivery:
             can_regenerate=self.draft.can_regenerate,
             link=self._link,
             terms=self.draft.terms,
+            model_file=None if (model := self.draft.published_model) is None else model.name,
             folder=None if self._listed is None else self._listed.summary,
             has_earlier_model=self.draft.has_earlier_model,
             replaces=self.draft.replaces,
@@ -657,13 +667,14 @@ class BatchDelivery:
         listed, first = self._listed, self._part_items[0].id
         if self.draft.file_list is None or first is None:
             await self._send_objects()
+            await self._send_model()
             return
         if listed is None:
             await self._send_images_only("the outbox has lost the file list; submit the folder again")
+            self._upload = replace(self._upload, attachments_failed=True)
             return
         with closing(listed):
-            erased = await in_thread(self._erased)
-            if erasure_name(self._group) in erased or all(part.records_root in erased for part in self.parts):
+            if await in_thread(self._are_attachments_erased):
                 await self._send_images_only("they were erased")
                 return
             try:
@@ -681,6 +692,26 @@ class BatchDelivery:
         await self._send_objects()
         self._upload = replace(self._upload, attachments=f"not uploaded: {reason}")
         self._warnings.append(f"the file list and the attachments were {self._upload.attachments}")
+
+    def _are_attachments_erased(self) -> bool:
+        erased = self._erased()
+        return erasure_name(self._group) in erased or all(part.records_root in erased for part in self.parts)
+
+    async def _send_model(self) -> None:
+        model, first = self.draft.published_model, self._part_items[0].id
+        if model is None or first is None:
+            return
+        self._upload = replace(self._upload, attachments=_INTERRUPTED, attachments_failed=True)
+        if await in_thread(self._are_attachments_erased):
+            self._upload = replace(
+                self._upload, attachments="not uploaded: it was erased", attachments_failed=False
+            )
+            return
+        folder = Path(self.draft.path) if self._folder is None else self._folder.path
+        self._upload, warning = await send_model(
+            self._client, first, model, folder=folder, images=self._upload, on_progress=self._on_progress
+        )
+        self._warnings += filter(None, (warning,))
 
     async def _send_objects(self) -> None:
         draft = self.draft

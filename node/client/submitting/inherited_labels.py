@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from ....consensus.audit.batch_versions import predecessor_in
-from ....media.dataset.attachments import AttachmentKind, RecordedFile
+from ....media.dataset.attachments import recorded_files
 from ....media.dataset.title import title_in
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
@@ -55,9 +55,7 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
         return False
     stage = (await client.statement(bytes.fromhex(clustering))).content.get("payload") or {}
     details = stage.get("details", {}).items()
-    if RecordedFile.in_stage(details, AttachmentKind.FILE_LIST) != draft.file_list:
-        return False
-    if RecordedFile.in_stage(details) != draft.published_labels:
+    if recorded_files(details) != recorded_files(draft.batch_details):
         return False
     replaced = () if draft.replaces is None else await all_parts(client, draft.replaces)
     if draft.title not in {None, title_in(details)} or predecessor_in(details) != next(
@@ -67,9 +65,10 @@ async def _can_continue(client: NodeApi, author: bytes, part: bytes, draft: Draf
     since = await stolen_since(client, author)
     if since is not None and since <= status.height:
         return False
-    if draft.file_list is not None:
+    attached = draft.file_list if draft.published_model is None else draft.published_model.content
+    if attached is not None:
         try:
-            await client.missing_attachments(part, [draft.file_list])
+            await client.missing_attachments(part, [attached])
         except ClientError as error:
             return state_of(error) not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
         return True

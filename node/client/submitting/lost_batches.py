@@ -26,7 +26,7 @@ from ..base.responses import Fields
 from .file_upload import files_at_node
 from .outbox_archive import OutboxArchive, with_archived
 from .statement_signing import status_if_held
-from .upload_result import UploadResult, UploadState
+from .upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 from .withdrawal_targets import is_administrator
 
 if TYPE_CHECKING:
@@ -268,6 +268,7 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
     """Return whether the node has lost files of a complete upload, or lacks labels that it would now accept."""
     from .attachment_upload import PublishedFiles, lacks_attachments
     from .label_upload import labels_at_node
+    from .model_upload import model_at_node
 
     upload = UploadResult.from_json(receipt["objects"])
     if upload.files_state is UploadState.HELD:
@@ -277,6 +278,10 @@ async def _lacks_files(client: NodeApi, group: OutboxBatch, receipt: dict[str, A
     if upload.attachments is not None and (data := await in_thread(group.file_list)) is not None:
         listed = PublishedFiles(data, Path(group.draft().path))
         return await lacks_attachments(client, bytes.fromhex(receipt["batches"][0]), listed, upload)
+    if upload.attachments == ATTACHMENTS_HELD and (model := group.draft().published_model):
+        state = await model_at_node(client, bytes.fromhex(receipt["batches"][0]), model)
+        if state is UploadState.FAILED and _can_read(group):
+            return True
     if upload.labels_state in {UploadState.HELD, UploadState.NOT_TAKEN} and _can_read(group):
         return await labels_at_node(client, bytes.fromhex(receipt["batches"][0])) is UploadState.FAILED
     return False

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import IO, TYPE_CHECKING
 
 from ..base.errors import ClientError
 from .attachment_upload import not_uploaded, send_attachments
@@ -31,8 +33,6 @@ async def send_model(
 
     Return the result and any warning.
     """
-    from ..batch.batch_reader import open_produced_file
-
     if images.files_state is UploadState.KEPT_BACK:
         return replace(images, attachments=KEPT_BACK, attachments_failed=False), None
     try:
@@ -40,12 +40,26 @@ async def send_model(
             client,
             batch,
             [model.entry],
-            partial(open_produced_file, folder),
+            partial(_open, folder),
             lambda done: on_progress("attached bytes", done, model.content.size_bytes),
         )
     except ClientError as error:
         return not_uploaded(images, error, "the model was")
     return replace(images, attachments=ATTACHMENTS_HELD, attachments_failed=False), None
+
+
+@contextmanager
+def _open(folder: Path, name: str) -> Iterator[IO[bytes]]:
+    """Open a file of a batch folder or its zip archive, which may have the folder itself at its top."""
+    from ..batch.published_folder import open_tree
+
+    if folder.exists():
+        with open_tree(folder) as source:
+            if found := [path for path in source.names if path.rpartition("/")[2] == name]:
+                with source.open(min(found, key=len)) as file:
+                    yield file
+                return
+    raise ClientError(f"{folder / name} is missing", advice="restore it")
 
 
 async def model_at_node(client: NodeApi, batch: bytes, model: PublishedModel) -> UploadState:

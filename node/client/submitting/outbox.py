@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from ....consensus.image_records import Records
     from ....consensus.statement import Statement
     from ....media.dataset.published_labels import RecordedFile
+    from ....media.dataset.published_model import PublishedModel
     from ...settings.data_dir import DataDir
     from ..batch.provenance_stages import StageDraft
 
@@ -143,6 +144,13 @@ class Draft:
         from ....media.dataset.attachments import AttachmentKind, RecordedFile
 
         return RecordedFile.in_stage(self._details(self.clustering), AttachmentKind.FILE_LIST)
+
+    @property
+    def published_model(self) -> PublishedModel | None:
+        """The generator's file that the node is to hand out, if a stage records one."""
+        from ....media.dataset.published_model import PublishedModel
+
+        return PublishedModel.in_stage(self._details(self.clustering))
 
     @property
     def title(self) -> str | None:
@@ -326,6 +334,8 @@ class Outbox:
         if group.exists and not group.is_signed and group.draft().title != draft.title:
             group.drop()
         if group.exists:
+            if file_list is not None and group.file_list() is None:
+                write_durably(group.path / "file-list", file_list)
             return group
         make_folders(group.path.parent)
         with temporary_folder(group.path.parent) as scratch:

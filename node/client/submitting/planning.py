@@ -188,6 +188,7 @@ def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
     from ....media.dataset.file_list import FileList
+    from ....media.dataset.published_model import RISKS
 
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(
@@ -204,7 +205,7 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         images_per_part=records_per_part(genesis.params, public=draft.public),
         payload_bytes=sum(len(part.payload.encode()) for part in parts),
         left_out=tuple(folder.omitted),
-        warnings=folder.warnings,
+        warnings=folder.warnings if draft.published_model is None else (*folder.warnings, RISKS),
         title=draft.title,
         replaces=None if draft.replaces is None else draft.replaces.hex(),
         terms=draft.terms,

@@ -79,7 +79,7 @@ class Submitter:
             UnreachableError
         ):  # the batch goes into the outbox, and is checked when it is delivered
             await check_produced_batch(self.client, self.outbox, draft)
-        if (draft.published_labels or draft.file_list) and not self.lineage:
+        if (draft.published_labels or draft.file_list or draft.published_model) and not self.lineage:
             from .inherited_labels import keys_back_to_author
 
             if lineage := await keys_back_to_author(self.client, folder, draft):

@@ -73,7 +73,7 @@ class UploadResult:
     labels_failed: bool = False
     """Whether another upload of the labels may succeed."""
     attachments: str | None = None
-    """`held`, or why the file list and its attachments were not all uploaded. None for a batch without a list."""
+    """`held`, or why the file list with its attachments, or the model, was not uploaded. None for a batch with neither."""
     attachments_failed: bool = False
     """Whether another upload of those may succeed."""
 
@@ -127,7 +127,7 @@ class UploadResult:
 
     @property
     def lacks_attachments(self) -> bool:
-        """Whether the batch has a file list, and the node lacks that or some attachments."""
+        """Whether the node lacks the batch's file list, some attachments, or its published model."""
         return self.attachments not in {None, ATTACHMENTS_HELD}
 
     @property

@@ -9,7 +9,7 @@ from __future__ import annotations
 import secrets
 from collections import Counter, defaultdict
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -17,8 +17,11 @@ from typing import TYPE_CHECKING, Final
 from .....consensus.audit.judgement import Result, not_found
 from .....consensus.audit.model_terms import registered_terms
 from .....consensus.audit.revocation import Cause
+from .....media.dataset.attachments import RecordedFile, pieces_of
 from .....media.dataset.card_check import check_card
 from .....media.dataset.layout import IMAGES
+from .....media.dataset.published_model import PublishedModel
+from .....media.errors import FileRejected
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import CheckFailedError, ClientError
 from ...base.versions import newer_version
@@ -72,6 +75,17 @@ class _Job:
     is_drawn: bool = False
     asked: Audited | None = None
     """The audit of the record's pixel hash, if there is a node."""
+
+
+def _without_model(
+    unchecked: tuple[str, ...], folder: Contents, model: PublishedModel | None
+) -> tuple[str, ...]:
+    """Take the batch's published generator off the list of unchecked files, if it has the registered hash."""
+    if model is not None and model.name in unchecked:
+        with suppress(FileRejected), folder.open(model.name) as file:
+            if RecordedFile.of_pieces(pieces_of(file)) == model.content:
+                return tuple(name for name in unchecked if name != model.name)
+    return unchecked
 
 
 class _BatchCheck:
@@ -142,7 +156,7 @@ class _BatchCheck:
             card=card,
             hidden=contents.hidden,
             charts=tuple(contents.charts),
-            not_checked=not_checked,
+            not_checked=_without_model(not_checked, contents, PublishedModel.of(self._batch.provenance)),
             further_data=self._tally.further_data | files.further_data,
             causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),

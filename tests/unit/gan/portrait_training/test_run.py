@@ -123,6 +123,7 @@ def test_the_command_trains_on_from_an_exported_file(data, labels, trained, tmp_
     )
     before, after = (open_start(str(path)).generator for path in (start, out))
     assert after.config.start_sha256 == before.digest.hex()
+    assert '"name":"custom-portraits"' in (out / "stage.json").read_text()
     assert 0 < (after.module.start.weight - before.module.start.weight).abs().max() < 1e-3
 
 
