@@ -52,6 +52,11 @@ if TYPE_CHECKING:
     metavar="N",
     help="Take only the first N images, and the remaining ones of their people.",
 )
+@click.option(
+    "--include-model",
+    is_flag=True,
+    help="Also get the generator's file, if its author has published it, and check its hash. It is not run.",
+)
 @file_option(
     "--from",
     "proof",
@@ -78,6 +83,7 @@ def fetch(
     count: int | None = None,
     proof: Path | None = None,
     verbose: bool = False,
+    include_model: bool = False,
 ) -> int:
     """Download a published batch as a data set, with its labels and card.
 
@@ -103,7 +109,9 @@ def fetch(
         if batch_id is not None and proof is None:
             batch = read_link(batch_id) if is_web_address(batch_id) else batch_id
             with node_client(api, data_dir, trust_network) as node:
-                fetched = node.fetch(batch, out, count=count, on_progress=progress)
+                fetched = node.fetch(
+                    batch, out, count=count, include_model=include_model, on_progress=progress
+                )
             check = ["audit", str(fetched.path), *["--api", without_credentials(api)] * is_api_named(api)]
         elif batch_id is None and proof is not None:
             network = named_network(trust_network, data_dir)
@@ -120,12 +128,20 @@ def fetch(
     _say_limits(fetched, is_offline=proof is not None)
     _say_how_to_complete(fetched)
     if fetched.is_complete and not as_json:
-        check[2:2] = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
         trust = [] if trust_network is None else ["--trust-network", trust_network]
         trust += ["--data-dir", str(data_dir.root)] * (not trust and is_typed("data_dir"))
-        command = shlex.join(["facechain", *check, *trust])
-        say_command(f"Fetching does not prove that the images are synthetic. Next: {command}")
+        _suggest_check(fetched, [*check, *trust])
     return fetched.exit_code
+
+
+def _suggest_check(fetched: FetchedBatch, check: list[str]) -> None:
+    options = ["--regenerate"] * fetched.names_portraits + ["--subset"] * bool(fetched.not_requested)
+    if fetched.model_file is not None:
+        options += ["--regenerate", "--generator", str(fetched.path / fetched.model_file)]
+    elif fetched.is_model_published:
+        say("The author has published the model. To get it too, add --include-model.")
+    command = shlex.join(["facechain", *check[:2], *options, *check[2:]])
+    say_command(f"Fetching does not prove that the images are synthetic. Next: {command}")
 
 
 def _say_how_to_complete(fetched: FetchedBatch) -> None:
@@ -149,6 +165,8 @@ def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[st
     from ..output_formatting.data_set_statements import ONLY_FROM_LINK
 
     absent = list(_absent_images(fetched, is_offline=is_offline))
+    if fetched.model_file is not None:
+        absent.insert(0, ("model file", f"{fetched.path / fetched.model_file}, with the registered hash"))
     if verbose:
         rows = (*_facts(fetched, is_offline=is_offline), *absent, *_labels(fetched))
         caveat = ["", *wrapped(ONLY_FROM_LINK)] if fetched.network_from_link else []

@@ -33,6 +33,7 @@ from ..index.block_index import IndexIncomplete
 from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
+from .batch_model import generator_view
 from .image_grid import Page, add_revocation_status, face_view
 from .revocation_status import ImageStatuses
 
@@ -229,6 +230,7 @@ def data_set_view(
         "parts": [part.hex() for part in ids],
         "model": stage_summary(snapshot, header.model),
         "terms": DataSetReader(snapshot, objects).terms(header),
+        "generator": generator_view(snapshot, objects, ids, header, stored[1].author),
         "filter": stage_summary(snapshot, header.filter),
         "publication": publication.value,
         "is_provable": all(part.labels.is_provable for part in parts),

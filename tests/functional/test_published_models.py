@@ -1,0 +1,271 @@
+"""A lab's own generator travels with its images, and cards and pages say where it comes from."""
+
+import asyncio
+import html
+import json
+import os
+import re
+import shutil
+import urllib.request
+from pathlib import Path
+
+import numpy as np
+import pytest
+from onnx import helper
+from PIL import Image
+
+from facechain.cli.main import run
+from facechain.consensus.audit.model_terms import FROM_PORTRAITS_TERMS, PORTRAITS_GENERATOR
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import Stage
+from facechain.gan.batch.only_copy import BatchContents
+from facechain.gan.provenance_records import make_record, read_stages, write_stages
+from facechain.media.dataset.attachments import PIECE_BYTES
+from facechain.media.dataset.published_model import PublishedModel
+from facechain.node.client import AsyncNodeClient, NodeApi
+from facechain.node.client.submitting.deletion import FolderGuard
+from facechain.node.client.submitting.outbox import Outbox
+from support.chain import PRODUCER
+from support.commands import output
+from support.folder_trees import download_zip
+from support.onnx_generators import write_generator
+from support.portrait_batches import checkpoint, put
+
+pytestmark = pytest.mark.usefixtures("keeper")
+
+SIGNED = "--key sam --wait 1"
+PRODUCE = f"produce --count 2 --micro-batch 2 --seed lab {SIGNED}"
+OWN = f"{PRODUCE} --generator own.onnx"
+
+
+@pytest.fixture
+def said(tmp_path, monkeypatch, capsys):
+    """Return a function that runs a command line, and returns its messages followed by its result."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("facechain.gan.batch.produce.write_clustering", lambda *_: None)  # slow charts
+    monkeypatch.setattr("facechain.gan.training.train_generator.loss_curves", lambda *_: None)
+    write_generator(Path("own.onnx"))
+
+    def command(line, code=0):
+        found = run(line.split())
+        text = " ".join(" ".join(reversed(capsys.readouterr())).split())
+        assert found == code, text
+        return text
+
+    return command
+
+
+def link_in(text):
+    return text.split()[-1]
+
+
+def id_in(link):
+    return re.search(r"statement/(\w+)", link)[1]
+
+
+def download(path):
+    with urllib.request.urlopen(f"{os.environ['FACECHAIN_API']}/{path}") as answer:
+        return answer.read()
+
+
+def page(link):
+    return download(f"statement/{id_in(link)}").decode()
+
+
+def stored():
+    return sorted(Path("objects/labels").glob("*/*"))
+
+
+def write_photographs(folder, numbers):
+    Path(folder).mkdir()
+    for number in numbers:
+        pixels = np.random.default_rng(number).integers(0, 256, (16, 16, 3), np.uint8)
+        Image.fromarray(pixels).save(f"{folder}/{number}.jpg")
+
+
+def test_stranger_with_only_the_link_regenerates_a_trained_model_offline(said, keeper, silent, monkeypatch):
+    write_photographs("photos", range(210))
+    write_photographs("others", range(300, 510))
+    said("train --data photos --out run --preset tiny --images 64")
+    produce = f"{PRODUCE} --generator run --false-match-rate 0.0001 --holdout-share 0.5"
+    text = said(f"{produce} --reference others --first 10 --out wrong")
+    assert "warning: release filter: the reference has other faces" in text
+    assert "compared with other faces, and not with the training data" in page(link_in(text))
+    text = said(f"{produce} --reference photos --publish-model --out batch")
+    for phrase in ("reveal its training faces", "redraw an erased image", "has all of the training data"):
+        assert phrase in text
+    link, weights = link_in(text), Path("run/generator.safetensors").read_bytes()
+    assert [path.read_bytes() for path in stored()] == [weights]
+    assert download(re.search(r'(v1/[^"]+)" download="generator.safetensors"', page(link))[1]) == weights
+    Path("bare.safetensors").write_bytes(weights)
+    bare = link_in(
+        said(f"{PRODUCE} --generator bare.safetensors --first 20 --publish-model --terms CC0 --out bare")
+    )
+    assert 'download="generator.safetensors"' in page(bare)
+    checkpoint(keeper)
+
+    Path("stranger").mkdir()
+    monkeypatch.chdir("stranger")
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(Path("home").absolute()))
+    assert "add --include-model" in said(f"fetch {link} --out got")
+    assert not list(Path("got").glob("generator*"))
+    assert "--generator got/generator.safetensors" in said(f"fetch {link} --out got --include-model")
+    monkeypatch.setenv("FACECHAIN_API", silent)
+    monkeypatch.setattr("socket.socket.connect", lambda *_: pytest.fail("verify opened a connection"))
+    assert "fetch LINK --include-model" in said("verify got --regenerate", 8)
+    text = said("verify got --regenerate --generator got/generator.safetensors")
+    assert "the registered model gives 2 images" in text
+    assert "does not rule out a photograph" in text
+    assert not re.search("Proven|Not checked", text)
+
+
+def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
+    write_generator(Path("own.onnx"), lambda model: setattr(model, "doc_string", "x" * PIECE_BYTES))
+    plain = link_in(said(f"{OWN} --out plain"))
+    assert "has not published it" in said(f"fetch {plain} --out without --include-model")
+    assert "ask its author" in said("audit without --regenerate", 8)
+    said(f"{OWN} --publish-model --out one --no-submit")
+    assert "training faces" in said("submit --batch one --dry-run")
+    shutil.make_archive("one", "zip", base_dir="one")
+    first = link_in(said(f"submit --batch one.zip {SIGNED}"))
+    second = link_in(said(f"{OWN} --publish-model --first 2 --out two"))
+    assert plain != first == link_in(said(f"submit --batch one {SIGNED}"))
+    assert Path.samefile(*stored())
+    assert Path("one/generator.onnx").samefile("two/generator.onnx")
+    assert "can redraw" in said(f"erase two/images/00000002.png {SIGNED}")
+    said(f"erase {first} --attachments {SIGNED}")
+    assert "does not hand it out" in page(first)
+    assert "does not hand out the model" in said(f"fetch {first} --out erased --include-model", 1)
+    said(f"fetch {second} --out got --include-model")
+    assert Path("got/generator.onnx").read_bytes() == Path("own.onnx").read_bytes()
+
+
+def test_only_a_public_batch_of_an_own_generator_publishes_its_model(said):
+    said(f"{OWN} --publish-model --out batch --no-submit")
+    for option in ("--private", "--encrypt"):
+        assert "private or encrypted" in said(f"{OWN} --publish-model {option} --out other", 3)
+        assert "private or encrypted" in said(f"submit --batch batch {option} {SIGNED}", 3)
+    assert "--images has none" in said(
+        f"{PRODUCE} --images batch/images --model m --publish-model --out other", 3
+    )
+    assert "has no effect" in said(f"{PRODUCE} --generator portraits --publish-model --out built-in")
+    assert "is not uploaded" in said(f"submit --batch batch --no-objects {SIGNED}")
+    assert not stored()
+
+
+def test_lost_model_keeps_the_folder_and_is_uploaded_again(said, data_dir):
+    guard = FolderGuard(
+        outbox=Outbox(data_dir / "outbox"),
+        read_contents=lambda _: BatchContents(loss="images", is_seed_kept=False),
+    )
+
+    async def reasons():
+        async with AsyncNodeClient(os.environ["FACECHAIN_API"]) as client:
+            return " ".join((await guard.reasons_to_keep(client.api, [Path("batch")])).values())
+
+    said(f"{OWN} --publish-model --out batch")
+    stored()[0].write_bytes(b"short")
+    assert "model's weights are missing on the node" in asyncio.run(reasons())
+    said("submit --resume")
+    assert not asyncio.run(reasons())
+    stored()[0].unlink()
+    Path("batch/generator.onnx").write_bytes(b"something else")
+    text = said(f"submit --batch batch {SIGNED}")
+    assert ("has changed" in text, "PUBLISHED" in text, stored()) == (True, False, [])
+
+
+def test_fetch_neither_saves_a_wrong_model_nor_replaces_a_file_of_the_user(said, monkeypatch):
+    fetch = f"fetch {link_in(said(f'{OWN} --publish-model --out batch'))} --out got --include-model"
+
+    async def lie(*_):
+        return [b"another model"]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(NodeApi, "attachments", lie)
+        assert "another file than the registered one" in said(fetch, 2)
+    assert not Path("got/generator.onnx").exists()
+    Path("got/generator.onnx").write_bytes(b"\0mine")
+    assert "in the way" in said(fetch, 2)
+    assert "Not checked: generator.onnx" in said("audit got")
+
+
+def test_stage_cannot_name_another_file_than_the_model():
+    weights = sha256(b"")
+    valid = {"model_file_name": "generator.onnx", "model_file_sha256": weights.hex(), "model_file_bytes": "9"}
+    assert PublishedModel.in_stage(valid.items(), weights).details() == valid
+    for name, value in zip(valid, ("../run.py", "ab" * 32, "9" * 12), strict=True):
+        assert PublishedModel.in_stage((valid | {name: value}).items(), weights) is None
+
+
+def write_records(name, facts, *reports):
+    weights = sha256(Path("own.onnx").read_bytes())
+    write_stages(
+        Path(), [make_record(StageType.TRAINING, name, facts, source=None, artifact=weights), *reports]
+    )
+
+
+def test_card_and_page_show_epsilon_and_the_authors_reports(said, keeper, capsys):
+    attack = {"mia_image_distance_auc": "0.71", "mia_image_distance_auc_interval": "0.66 to 0.76"}
+    report = make_record(StageType.PRIVACY, "<i>ours", attack, source="training")
+    write_records("lab", {"dp_epsilon": "9.5", "dp_delta": "1e-05", "dp_unit": "image"}, report)
+    receipt = output(capsys, *OWN.split(), "--out", "batch")["receipt"]
+    link, (model, own, *_) = receipt["link"], (stage["id"] for stage in receipt["stages"])
+    other = Stage(
+        stage_type=StageType.PRIVACY,
+        artifact=bytes(32),
+        inputs=(bytes.fromhex(model),),
+        name="graffiti",
+        details=(),
+    )
+    put(keeper, other, key=PRODUCER)
+    said(f"fetch {link} --out got")
+    cards = [Path(name, "README.md").read_text() for name in ("batch", "got")]
+    for text in (*cards, download_zip(id_in(link))["README.md"].decode(), page(link)):
+        for phrase in (
+            "ε = 9.5, δ = 1e-05 per image",
+            "ε is not established",
+            "distance by image (AUC 0.71)",
+        ):
+            assert phrase in text
+        assert not re.search("<i>ours|graffiti", text)
+    said(f"retract {own} --reason mistake {SIGNED}")
+    assert "your changes" not in said(f"fetch {link} --out got")
+    assert "AUC" not in Path("got/README.md").read_text() + page(link)
+
+
+@pytest.mark.parametrize("has_records", [True, False])
+def test_model_from_portraits_says_so_and_keeps_the_credit(said, has_records):
+    start = {"start_sha256": PORTRAITS_GENERATOR}
+    # Release 0.8.0 named such a run after its preset.
+    if has_records:
+        write_records("portraits", start)
+    else:
+        about = {"facechain": json.dumps({"config": start})}
+        write_generator(Path("own.onnx"), lambda model: helper.set_model_props(model, about))
+    link = link_in(said(f"{OWN} --model portraits --terms research --out batch"))
+    texts = [
+        said(f"fetch {link} --out got --verbose"),
+        said("audit got/images/00000000.png"),
+        said("list --verbose"),
+    ]
+    cards = [Path(name, "README.md").read_text() for name in ("batch", "got")]
+    for text in (*texts, *cards, html.unescape(page(link))):
+        assert "portraits (not the built-in one, but trained from portraits)" in text
+        assert f"{FROM_PORTRAITS_TERMS}; the author also states: research" in text
+    assert all("**Credit:** Kimmo" in card and "license: other" in card for card in cards)
+
+
+def test_ancestor_passes_through_further_and_resumed_runs(said):
+    write_photographs("photos", range(20))
+    train = "train --data photos --preset tiny --images 64"
+    said(f"{train} --out first")
+    weights, start = read_stages(Path("first/stage.json"))[1].artifact, {"start_sha256": PORTRAITS_GENERATOR}
+    write_stages(Path("first"), [make_record(StageType.TRAINING, "m", start, source=None, artifact=weights)])
+    said(f"{train} --from first --out second")
+    Path("second/stage.json").unlink()
+    said(f"{train} --from second --out third")
+    Path("third/stage.json").unlink()
+    said(f"{train} --out third --resume")
+    said("generate --generator third --count 1 --out faces")
+    assert "Credit: Kimmo" in Path("faces/LICENSE-IMAGES.md").read_text()
