@@ -228,10 +228,10 @@ def data_set_view(
         "is_whole": len(ids) == header.part_count,
         "is_pruned": is_pruned,
         "parts": [part.hex() for part in ids],
-        "model": stage_summary(snapshot, header.model),
-        "terms": DataSetReader(snapshot, objects).terms(header),
+        "model": stage_summary(snapshot, headers[0].model),
+        "terms": DataSetReader(snapshot, objects).terms(headers[0]),
         "generator": generator_view(snapshot, objects, ids, header, stored[1].author),
-        "filter": stage_summary(snapshot, header.filter),
+        "filter": stage_summary(snapshot, headers[0].filter),
         "publication": publication.value,
         "is_provable": all(part.labels.is_provable for part in parts),
     }

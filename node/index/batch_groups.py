@@ -54,10 +54,10 @@ class GroupIndex(BlockIndex):
     def replacing(
         self, chain: ChainReader, part: bytes, authors: Sequence[bytes], *, limit: int
     ) -> list[bytes]:
-        """Return the first parts of these authors' oldest batches that claim to replace `part`. Raises IndexIncomplete."""
+        """Return the first parts of these authors' newest batches that claim to replace `part`. Raises IndexIncomplete."""
         query = (
             "SELECT id FROM versions CROSS JOIN members ON clustering = stage WHERE replaces = ? AND part_index = 0 "  # noqa: S608
-            f"AND author IN ({', '.join('?' * len(authors))}) ORDER BY members.position LIMIT ?"
+            f"AND author IN ({', '.join('?' * len(authors))}) ORDER BY members.position DESC LIMIT ?"
         )
         with self._wholly(chain):
             return [found for (found,) in self._rows(query, part, *authors, limit)]

@@ -51,11 +51,17 @@ class _Status:
     result: Result
     withdrawn: frozenset[int | None]
     erased: frozenset[int | None]
-    is_served: bool
+    is_published: bool
+    is_hidden: bool
 
     @property
     def concerns_all(self) -> bool:
-        return self.result is not Result.VERIFIED or None in self.erased or not self.is_served
+        return (
+            self.result is not Result.VERIFIED
+            or None in self.erased
+            or self.is_hidden
+            or not self.is_published
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,6 +105,7 @@ class LeftOutReader:
         self._cache, self._hidden_ids = cache, hidden_ids
         self._revocations = RevocationReader(chain, StateView(chain.reader))
         self._statuses: dict[Place, _Status] = {}
+        self._looked_up: dict[Place, _Sharing] = {}
 
     def of(self, place: Place) -> PartImages:
         """Return what is left of the part at `place`."""
@@ -108,10 +115,11 @@ class LeftOutReader:
             return PartImages(result=own.result, left_out={LeftOut.WITHDRAWN: everything}, sample=())
         key = (self._chain.block_hash(place.height), place)
         known, earlier, images = self._cache.get(key) or (None, None, None)
-        sharing = self._if_valid(known) or self._look_up(place)
+        if known is not None and known.block_hash != self._chain.tip_hash() and _is_unsettled(images):
+            known = images = None
+        sharing = self._if_valid(known, place) or self._look_up(place)
         statuses = [own, *map(self._status, sharing.others)]
-        # Any later batch can publish an unpublished file.
-        if images is None or statuses != earlier or LeftOut.UNPUBLISHED in images.left_out:
+        if images is None or statuses != earlier:
             images = self._examine(place, sharing)
         positions = len(sharing.positions) + sum(map(len, images.left_out.values()))
         size_bytes = 1_000 * len(statuses) + 4 * positions + 80 * len(images.sample or ())
@@ -134,18 +142,19 @@ class LeftOutReader:
                 result=self._revocations.result_of_batch(part, header),
                 withdrawn=frozenset(RelatedStatements(self._chain).withdrawals(part)),
                 erased=frozenset(self._chain.erasures_of(part)),
-                is_served=is_published and part not in self._hidden_ids,
+                is_published=is_published,
+                is_hidden=part in self._hidden_ids,
             )
         return self._statuses[place]
 
-    def _if_valid(self, known: _Sharing | None) -> _Sharing | None:
+    def _if_valid(self, known: _Sharing | None, place: Place) -> _Sharing | None:
         """Return an earlier look-up if it still holds. A newer batch matters only once it is erased or hidden."""
         chain = self._chain
         if known is None or chain.block_hash(known.height) != known.block_hash:
             return None
         erased = [item.erasure.batch for item in chain.erasures_since(known.erasures_read)]
         places = filter(None, map(chain.place_of, erased))
-        if max((place.height for place in places), default=0) > known.height:
+        if any(place in self._look_up(newer).others for newer in places if newer.height > known.height):
             return None
         if self._newest_hidden_height > known.height:
             return None
@@ -157,6 +166,11 @@ class LeftOutReader:
         return max((place.height for place in places), default=0)
 
     def _look_up(self, place: Place) -> _Sharing:
+        if place not in self._looked_up:
+            self._looked_up[place] = self._find_sharing(place)
+        return self._looked_up[place]
+
+    def _find_sharing(self, place: Place) -> _Sharing:
         chain, positions, others = self._chain, array("I"), set[Place]()
         for index, record in enumerate(self._records(place) or ()):
             of_pixels = chain.claims_of_pixels(record.pixel_hash, limit=REGISTRATIONS_MAX)
@@ -180,8 +194,10 @@ class LeftOutReader:
         reasons |= dict.fromkeys(_positions(own.withdrawn, everything), LeftOut.WITHDRAWN)
         sample = None
         if records is not None:
-            for index in self._in_doubt(records, sharing) if own.is_served else everything:
+            for index in everything if own.is_hidden else self._in_doubt(records, sharing):
                 found = self._reason(RecordPlace(place.height, place.index, index), records)
+                if found is LeftOut.UNPUBLISHED and not own.is_published:
+                    continue
                 if found is LeftOut.WITHDRAWN or (found is not None and index not in reasons):
                     reasons[index] = found
             remaining = [index for index in everything if index not in reasons]
@@ -220,6 +236,11 @@ class LeftOutReader:
             return LeftOut.UNPUBLISHED
         deciding = self._files.deciding_batches(self._chain, record.file_hash) if self._hidden_ids else ()
         return None if self._hidden_ids.isdisjoint(deciding) else LeftOut.HIDDEN
+
+
+def _is_unsettled(images: PartImages | None) -> bool:
+    """Return whether a newer batch can decide for a part's images: by publishing them, or in a disputed key's place."""
+    return images is not None and (LeftOut.UNPUBLISHED in images.left_out or images.result is Result.DISPUTED)
 
 
 def spread(items: Sequence[T], count: int) -> list[T]:

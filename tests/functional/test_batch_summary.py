@@ -23,6 +23,7 @@ from facechain.node.http_server import ApiServer
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.operator_hidden import hide, hide_statement
 from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.index.chain_index import ChainReader
 from support.api import TOKEN, Served, write_objects
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage
 from support.lone_node import LoneNode
@@ -160,6 +161,25 @@ async def test_proof_is_made_again_only_when_it_would_say_more(served, publish, 
         await change()
         await served.get_bytes(f"/v1/batches/{second.hex()}/batch.fcproof")
         assert (len(await zipped(served, first)), len(made)) == (images, proofs)
+    monkeypatch.setattr(batch_proof, "MANY_PARTS", 1)
+    for waited_ms, proofs in ((0, 3), (batch_proof.MANY_PARTS_KEPT_MS, 4)):
+        served.node.clock.now_ms += waited_ms
+        await finalize(served)
+        assert (len(await zipped(served, first)), len(made)) == (1, proofs)
+
+
+@pytest.mark.parametrize("model", [(), [("files", "unpublished")]])
+async def test_images_are_not_looked_up_again_after_an_erasure_elsewhere(served, publish, monkeypatch, model):
+    picture, asked, find = make_picture(1), [], ChainReader.claims_of_pixels
+    (old,) = await publish([[make_picture(0)]])
+    await publish([[picture]], model=model, replaces=old.hex())
+    before = await served.get(f"/v1/batches/{old.hex()}/versions")
+    await mine(served, Erasure(batch=(await publish([[make_picture(2)]]))[0]).payload())
+    monkeypatch.setattr(
+        ChainReader, "claims_of_pixels", lambda *given, **more: asked.append(given[1]) or find(*given, **more)
+    )
+    assert await served.get(f"/v1/batches/{old.hex()}/versions") == before
+    assert (before["replaced"], picture.pixel_hash in asked) == (True, False)
 
 
 async def test_unfinished_hidden_or_erased_version_is_not_named(served, publish, tmp_path):

@@ -12,7 +12,9 @@ from PIL import Image
 
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import Role
+from facechain.node.api.base import chain_snapshot
 from facechain.node.client import NodeClient, RefusedError
+from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.keys.keystore import Keystore
 from facechain.node.maintenance import prune
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER
@@ -263,3 +265,27 @@ def test_page_shows_the_readme_and_the_paths_as_text_until_they_are_erased(publi
     for target, left in ((str(folder / "01.png"), texts[1:]), (link, [])):
         output(capsys, *ERASE, target, *AS_AUTHOR)
         assert [text for text in texts if text in get(link).decode()] == left
+
+
+def test_version_whose_parts_are_not_all_mined_is_not_withdrawn_in_part(publish, keeper, capsys, monkeypatch):
+    first, accept = publish(faces(1), "One"), keeper.node.submit
+
+    async def mine_all_but_the_second_part(statements):
+        header = statements[0].header.batch
+        keeper.node.blocks_after_submit = int(header is None or header.part_index == 0)
+        return await accept(statements)
+
+    monkeypatch.setattr(keeper.node, "submit", mine_all_but_the_second_part)
+    link = publish(faces(2, 10), "Two", first)["link"]
+    for command in (RETRACT, ERASE):
+        assert "not all parts" in failure(capsys, *command, link, *AS_AUTHOR)[1]
+
+
+def test_image_is_erased_while_the_node_cannot_name_other_batches(publish, capsys, monkeypatch):
+    def indexing(*_, **__):
+        raise IndexIncomplete
+
+    publish(faces(1, 10), "One")
+    monkeypatch.setattr(chain_snapshot, "INDEX_WAIT_SECONDS", 0)
+    monkeypatch.setattr(chain_snapshot.Catalogue, "members", indexing)
+    assert "not known whether" in output(capsys, *ERASE, "faces-1-10/01.png", *AS_AUTHOR)["warnings"][0]

@@ -19,6 +19,7 @@ NOT_FOUND = frozenset(
         *("/v1/batches/{id}/labels", "/v1/objects/{hash}", "/thumbnail/{hash}", "/v1/manifests/{manifestId}"),
         *("/v1/marked-images/{hash}", "/v1/matches/byBinding", "/v1/batches/{id}/faces/{text}"),
         *("/v1/batches/{id}/dataset.zip", "/v1/batches/{id}/metadata.jsonl"),
+        "/v1/batches/{id}/attachments/{hash}",
     }
 )
 """The routes that may have nothing to return, because the rounds have no files."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ....consensus.audit.batch_evidence import BatchEvidence, PartEvidence, RegisteredBatch, verify_batch
+from ....consensus.audit.combine_registrations import Result
 from ....consensus.audit.judgement import TrustAnchors
 from ....consensus.audit.proof_file_format import Evidence
 from ....consensus.block import EMPTY_BODY
@@ -22,6 +23,9 @@ from .batch_summary import BatchSummary
 
 PROOFS_KEPT_BYTES: Final = 160 * 2**20
 """Memory for recent proofs. It is enough for a batch of a million images."""
+MANY_PARTS: Final = 25
+MANY_PARTS_KEPT_MS: Final = 3_600_000
+"""The final proof of a verified batch with more than `MANY_PARTS` parts outlasts newer checkpoints for this long."""
 _DECODED_PART_BYTES: Final = 50_000
 
 
@@ -31,8 +35,9 @@ class BatchProof:
 
     data: bytes
     batch: RegisteredBatch
-    basis: object
-    """The checkpoint and the removed images when it was made."""
+    removed: object
+    checkpoint: tuple[int, bytes] | None
+    made_ms: int
     tip: tuple[int, bytes]
     """The height and the hash of the newest block at which it was known to be current."""
 
@@ -54,22 +59,31 @@ class BatchProofs:
             (part.images.result, part.images.left_out, snapshot.chain.erasures_of(part.id))
             for part in summary.parts
         ]
-        basis, found = (snapshot.state.checkpoint(), removed), self._kept.get(parts)
-        if found is None or found.basis != basis or _is_outdated(snapshot, found):
+        found = self._kept.get(parts)
+        if found is None or found.removed != removed or _is_outdated(snapshot, summary, found):
             evidence = batch_evidence(snapshot, proofs, parts)
             batch = verify_batch(evidence, TrustAnchors(network_id=snapshot.genesis.network_id))
-            found = BatchProof(data=evidence.encode(), batch=batch, basis=basis, tip=tip)
+            found = BatchProof(
+                data=evidence.encode(),
+                batch=batch,
+                removed=removed,
+                checkpoint=snapshot.state.checkpoint(),
+                made_ms=snapshot.tip.header.time_ms,
+                tip=tip,
+            )
         self._kept.put(parts, replace(found, tip=tip), 2 * len(found.data) + _DECODED_PART_BYTES * len(parts))
         return found
 
 
-def _is_outdated(snapshot: ChainSnapshot, proof: BatchProof) -> bool:
+def _is_outdated(snapshot: ChainSnapshot, summary: BatchSummary, proof: BatchProof) -> bool:
+    checkpoint, parts = snapshot.state.checkpoint(), proof.batch.parts
     if proof.batch.evidence.is_final:
-        return False
-    checkpoint, height = (
-        snapshot.state.checkpoint(),
-        max(part.provenance.height for part in proof.batch.parts),
-    )
+        if checkpoint == proof.checkpoint:
+            return False
+        if len(parts) <= MANY_PARTS or {summary.result, proof.batch.result} != {Result.VERIFIED}:
+            return True
+        return snapshot.tip.header.time_ms - proof.made_ms > MANY_PARTS_KEPT_MS
+    height = max(part.provenance.height for part in parts)
     if checkpoint is not None and checkpoint[0] >= height:  # the prover of checkpoints may have been busy
         return True
     return has_statements_after(snapshot, *proof.tip)

@@ -14,6 +14,7 @@ from ....consensus.audit.batch_versions import predecessor_in, version_number
 from ....consensus.audit.combine_registrations import Result
 from ....consensus.statement import BatchHeader
 from ...image_store.label_status import is_any_withdrawn
+from ...index.chain_index import Place
 from ...proofs.key_successors import with_successors
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import batch_not_found
@@ -27,11 +28,11 @@ VERSIONS_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Version:
-    """A batch on the chain. Its first part gives its author, height and header."""
+    """A batch on the chain. Its first part gives its author, place and header."""
 
     parts: tuple[bytes, ...]
     author: bytes
-    height: int
+    place: Place
     header: BatchHeader
 
 
@@ -50,7 +51,7 @@ class VersionReader:
             signed = None if place is None else chain.header_at(place)[1]
             if place is None or signed is None or signed.batch is None:
                 raise batch_not_found(batch)
-            found = Version(parts=parts, author=signed.author, height=place.height, header=signed.batch)
+            found = Version(parts=parts, author=signed.author, place=place, header=signed.batch)
             self._versions |= dict.fromkeys((batch, *parts), found)
         return self._versions[batch]
 
@@ -63,10 +64,12 @@ class VersionReader:
             for part in self._snapshot.catalogue.replacing(chain, replaced, keys, limit=room):
                 found.append(self.of(part))
                 waiting.append((part, found[-1].author))
-        return sorted(filter(self._counts, found), key=lambda version: version.height)
+        return sorted(filter(self._counts, found), key=lambda version: version.place)
 
     def earlier(self, version: Version) -> list[Version]:
         """Return the versions that a batch replaces, oldest first. They may be withdrawn."""
+        if self._snapshot.revocations().result_of_batch(version.parts[0], version.header) is Result.DISPUTED:
+            return []
         chain, found = self._snapshot.chain, [version]
         while len(found) <= VERSIONS_MAX:
             named = predecessor_in(stage_details(self._snapshot, found[-1].header))
@@ -93,7 +96,7 @@ class VersionReader:
             "title": batch_title(snapshot, version.header, version.parts),
             "author": version.author.hex(),
             "version": version_number(stage_details(snapshot, version.header)),
-            "time_ms": snapshot.header_at(version.height).header.time_ms,
+            "time_ms": snapshot.header_at(version.place.height).header.time_ms,
         }
 
     def _counts(self, version: Version) -> bool:

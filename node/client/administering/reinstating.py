@@ -10,7 +10,7 @@ from ....consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
 from ....consensus.upgrade import has_v3_rules
 from ..base.errors import RefusedError, UsageError
 from ..base.responses import Fields
-from ..submitting.batch_parts import whole_batch_parts
+from ..submitting.batch_parts import is_split_version, whole_batch_parts
 from ..submitting.withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ async def choose_targets(
     chosen = dict.fromkeys(found)
     for item in named:
         matches = await _withdrawn(client, item)
-        is_whole_batch = isinstance(item, WithdrawalTarget) and item.is_whole_batch
+        is_whole_batch = isinstance(item, WithdrawalTarget) and await _is_whole_batch(client, item)
         chosen.update(dict.fromkeys(matches if is_whole_batch else matches[:1]))
     left_out: set[Target] = set()
     for item in excepted:
@@ -76,10 +76,14 @@ async def draft_reinstatements(client: NodeApi, targets: Sequence[Target], note:
     ]
 
 
+async def _is_whole_batch(client: NodeApi, target: WithdrawalTarget) -> bool:
+    return target.is_whole_batch or await is_split_version(client, target.digest)
+
+
 async def _withdrawn(client: NodeApi, named: Target | WithdrawalTarget) -> list[Target]:
     if isinstance(named, Target):
         candidates = [named]
-    elif named.is_whole_batch:
+    elif await _is_whole_batch(client, named):
         parts = await whole_batch_parts(client, named.digest)
         candidates = [Target(statement=part) for part in parts or (named.digest,)]
     else:

@@ -26,6 +26,7 @@ _VARYING: Final = re.compile(
     r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+
     | ^\|[ ]`(?:age|sex|skin|yaw|smile|glasses)`[ ]\|[ ](?:[\w+-]+:[ ][\d,]+[ ])+\|$
     | (?<=--api[ ])\S+ | (?<="datePublished":[ ]")[\d-]+ | urn:facechain:[0-9a-f]{64}:
+    | (?<=author[ ]=[ ]\{\{).*?(?=\}\},\\n) | (?<=year[ ]=[ ]\{)\d+
     | https?://\S*/statement/ | (?<=,[ ]titled[ ]by[ ]).*(?=\.[ ]A[ ]title) | ,$""",
     re.VERBOSE,
 )

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from ....consensus.audit.batch_versions import version_key
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError
+from ..base.errors import NotFoundError, RefusedError
 from ..base.responses import Fields
+from ..base.versions import versions_of
 from .withdrawal_targets import WithdrawalTarget
 
 if TYPE_CHECKING:
@@ -42,23 +43,38 @@ async def group_parts(client: NodeApi, outbox: Outbox, group: bytes) -> tuple[by
     return await in_thread(outbox.parts_of, group) or await registered_parts(client, group)
 
 
-async def target_parts(client: NodeApi, outbox: Outbox, target: WithdrawalTarget) -> tuple[bytes, ...]:
-    """Return all parts of a batch if the target of a withdrawal or an erasure is the whole batch. Otherwise none."""
+async def target_parts(
+    client: NodeApi, outbox: Outbox, target: WithdrawalTarget, *, allows_part: bool
+) -> tuple[bytes, ...]:
+    """Return all parts of a batch if the target of a withdrawal or an erasure is the whole batch. Otherwise none.
+
+    Raises:
+        RefusedError: the target is a version whose parts are not all mined, and `allows_part` is False.
+    """
     if target.is_file:
         return ()
     if parts := await group_parts(client, outbox, target.digest):
         return parts
-    if target.is_whole_batch or await is_split_version(client, target.digest):
-        return await whole_batch_parts(client, target.digest)
-    return ()
+    is_version = await is_split_version(client, target.digest)
+    if target.is_whole_batch or is_version:
+        parts = await whole_batch_parts(client, target.digest)
+    if is_version and not parts and not allows_part:
+        raise RefusedError(
+            f"not all parts of batch {target.digest.hex()} are in a block yet",
+            advice="try again when they are, or add --force to take only its first part",
+        )
+    return parts
 
 
-async def is_split_version(client: NodeApi, part: bytes) -> bool:
-    """Return whether an id is that of one of several parts of a version, which its first part names as a whole."""
+async def is_split_version(client: NodeApi, batch: bytes) -> bool:
+    """Return whether an id is that of a version of several parts, which is also the id of its first part."""
     with suppress(NotFoundError):
-        header = (await client.statement(part)).content.get("batch")
-        if isinstance(header, dict) and header.get("part_count") != 1:
+        content = (await client.statement(batch)).content
+        header = content.get("batch")
+        if isinstance(header, dict) and header.get("part_count") != 1 and header.get("part_index") == 0:
             return bool(version_key(await clustering_details(client, header)))
+        if "author" not in content and len(await all_parts(client, batch)) > 1:  # it was pruned
+            return (await versions_of(client, batch)).hash("id") == batch
     return False
 
 

@@ -171,6 +171,11 @@ class BatchDelivery:
         try:
             await self._submit_all()
             await self._upload_while(self._wait(wait))
+            if wait and self.draft.replaces is not None:  # its withdrawal may have been mined meanwhile
+                for index in self._removed:
+                    self._removed[index] = await removed_images(
+                        self._client, self._part_items[index].id or b""
+                    )
             is_finished = True
         except NodeRefused as error:
             if error.code == NO_ROLE:

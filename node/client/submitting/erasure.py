@@ -87,8 +87,7 @@ async def erase(
 ) -> ErasureReceipt:
     """Ask all nodes to delete the files of an image or a batch, and wait for `wait` confirmations of the request.
 
-    `target` identifies the image or batch. It may also identify a large submission that was split into
-    several batches. `queued` lists the target's entries in the queues of marking clients.
+    `queued` lists the target's entries in the queues of marking clients.
 
     Raises:
         NotFoundError: neither the node nor the outbox knows such an image or batch.
@@ -109,7 +108,8 @@ async def erase(
     if others := [item for item in waiting if item.author != key]:
         earlier = await predecessors(client, key)
         withheld += await _withhold([item for item in others if is_admin or item.author in earlier])
-    plans = await _plan(client, outbox, target, None if is_admin else key, waiting, is_old_node=is_old_node)
+    parts = await target_parts(client, outbox, target, allows_part=guard.force)
+    plans = await _plan(client, parts, target, None if is_admin else key, waiting, is_old_node=is_old_node)
     planned = {request for plan in plans for request in plan.requests}
     plans += [await _plan_sent(client, item, key) for item in withheld if item.request not in planned]
     owners = (item.author.hex() for item in waiting if item not in withheld)
@@ -209,7 +209,7 @@ def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
 
 async def _plan(
     client: NodeApi,
-    outbox: Outbox,
+    parts: Sequence[bytes],
     target: WithdrawalTarget,
     key: bytes | None,
     waiting: Sequence[WaitingImage],
@@ -220,7 +220,6 @@ async def _plan(
 
     `key` is the user's public key, or None if the user is an administrator and may erase any file.
     """
-    parts = await target_parts(client, outbox, target)
     try:
         claims = [] if parts else await claims_of(client, target)
     except NotFoundError as error:

@@ -35,7 +35,8 @@ async def plan_retractions(
     guard: LossGuard = DEFAULT_GUARD,
 ) -> list[Retract]:
     """Return the unsigned withdrawals of `target`: one for each part of a whole batch, and otherwise one."""
-    parts, is_image = await target_parts(client, outbox, target), False
+    parts = await target_parts(client, outbox, target, allows_part=guard.force or record is not None)
+    is_image = False
     if record is not None and target.digest in parts and not target.is_whole_batch:
         parts = (target.digest,)
     if len(parts) > 1 and record is not None:

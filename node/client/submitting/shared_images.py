@@ -45,15 +45,17 @@ class LossGuard:
         Raises:
             RefusedError: the target is a replaced version, and other batches would lose images.
         """
-        losses, is_pruned = await _losses(client, action, targets)
-        warnings = _sentences(losses)
-        is_replaced = any(loss.content.get("waits_to_replace") for loss in losses)
-        if (losses or is_pruned) and not is_image:
-            with suppress(NotFoundError):
-                is_replaced |= (await versions_of(client, targets[0][0])).flag("replaced")
-        if is_pruned and is_replaced:
-            warnings.append(
-                "the node has pruned this batch, and cannot tell which images the newer version shares"
+        try:
+            warnings, is_replaced = await _consequences(client, action, targets, is_image=is_image)
+        except ClientError as error:  # for example, the node is still indexing its chain
+            if not (is_image or self.force):
+                error.advice = (
+                    "try again later, or add --force to skip the check for batches that would lose images"
+                )
+                raise
+            warnings, is_replaced = (
+                [f"it is not known whether other batches lose images: {error.message}"],
+                False,
             )
         if is_replaced and not (is_image or self.force):
             raise RefusedError(
@@ -67,6 +69,23 @@ class LossGuard:
 
 
 DEFAULT_GUARD: Final = LossGuard()
+
+
+async def _consequences(
+    client: NodeApi, action: Action, targets: Sequence[tuple[bytes, int | None]], *, is_image: bool
+) -> tuple[list[str], bool]:
+    """Return the warnings, and whether they are about a replaced version."""
+    losses, is_pruned = await _losses(client, action, targets)
+    warnings = _sentences(losses)
+    is_replaced = any(loss.content.get("waits_to_replace") for loss in losses)
+    if (losses or is_pruned) and not is_image:
+        with suppress(NotFoundError):
+            is_replaced |= (await versions_of(client, targets[0][0])).flag("replaced")
+    if is_pruned and is_replaced:
+        warnings.append(
+            "the node has pruned this batch, and cannot tell which images the newer version shares"
+        )
+    return warnings, is_replaced
 
 
 async def _losses(
