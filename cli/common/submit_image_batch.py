@@ -62,11 +62,13 @@ def submit_batch_folder(
     terms: str | None = None,
     publish_folder: bool = False,
     attach: Sequence[str] = (),
+    warn_of_model: bool = False,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Register the batch of images at `path` through a node, and return the receipt.
 
-    With `encrypt` the batch is private, and its images are uploaded encrypted.
+    With `encrypt` the batch is private, and its images are uploaded encrypted. With `warn_of_model`, the risks
+    of a published model are printed first.
 
     `on_receipt` is called with the receipt on success. It is also called after a failure, if the node had
     already acknowledged a part of the batch. That receipt lists what is missing.
@@ -76,12 +78,16 @@ def submit_batch_folder(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
+    from ...media.dataset.published_model import RISKS, PublishedModel
+
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
     with bars() as progress:
         folder = read_folder(
             path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
         )
+        if warn_of_model and any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
+            say(f"warning: {RISKS}")
         reporter = SubmissionReporter(target, progress, on_receipt)
         return reporter.finish(_submit(folder, key, target, reporter.options, options))
 

@@ -105,6 +105,10 @@ def fetch(
     from ...node.client.base.node_url import without_credentials
     from ...node.client.fetching.fetch import restore_batch
 
+    if include_model and proof is not None:
+        raise UsageError(
+            "--include-model needs a node, and --from asks none", advice="fetch the batch by its link"
+        )
     with bars() as progress:
         if batch_id is not None and proof is None:
             batch = read_link(batch_id) if is_web_address(batch_id) else batch_id

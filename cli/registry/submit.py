@@ -226,6 +226,7 @@ def _send(
         title=options["title"],
         replaces=options["replaces"],
         terms=options["terms"],
+        warn_of_model=options["upload"] and not (options["private"] or options["encrypt"]),
         on_receipt=show,
         **reading,
     )

@@ -55,9 +55,18 @@ def _ancestors(details: Mapping[str, str]) -> set[str]:
 
 def without_inherited_credit(terms: str | None) -> str | None:
     """Return the terms as releases up to 0.8.0 read them, which passed on nothing from `portraits`."""
-    if terms is None or not terms.startswith(FROM_PORTRAITS_TERMS):
+    return _without(FROM_PORTRAITS_TERMS, terms)
+
+
+def authors_terms(terms: str | None) -> str | None:
+    """Return the part of a model's terms that it did not inherit from a built-in generator."""
+    return without_inherited_credit(_without(CELEBA_TERMS, terms))
+
+
+def _without(binding: str, terms: str | None) -> str | None:
+    if terms is None or not terms.startswith(binding):
         return terms
-    return terms.removeprefix(FROM_PORTRAITS_TERMS).removeprefix(_ALSO_STATES) or None
+    return terms.removeprefix(binding).removeprefix(_ALSO_STATES) or None
 
 
 def model_terms(weights: str | None, details: Mapping[str, str]) -> str | None:

@@ -23,7 +23,7 @@ from ...media.files.atomic_write import write_file
 from ..errors import ConfigError
 from ..faces.generation import AnyGenerator, image_name
 from ..json_files import canonical_json
-from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of
+from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of, training_record
 from .folder import BatchFacts, EncodedImages
 from .folder_labels import SOURCE
 from .image_folder import ImageFolder
@@ -46,14 +46,14 @@ def write_data_set(
     labels: Sequence[int],
     facts: BatchFacts,
     options: ProduceOptions,
-    training: StageRecord | None,
+    model_stages: Sequence[StageRecord],
     source: AnyGenerator | ImageFolder,
     predicted: Mapping[str, Sequence[object]],
     label_secret: Callable[[], bytes],
 ) -> tuple[BatchFacts, tuple[str, ...]]:
     """Write the table and the card into a batch folder. Return `facts` with the labels' digest, and the published columns.
 
-    `labels` has each image's cluster, `training` describes the model, and `predicted` has a classifier's columns.
+    `labels` has each image's cluster, `model_stages` describe the model, and `predicted` has a classifier's columns.
     """
     images_hash, is_declared = sha256(encoded.manifest()), isinstance(source, ImageFolder)
     columns = {}
@@ -77,6 +77,7 @@ def write_data_set(
         else None
     )
     facts = facts if model is None else _with_details(facts, model.details())
+    training = training_record(model_stages)
     card = DataCard(
         title=f"{len(encoded.indices):,} synthetic faces of {encoded.width}x{encoded.height} pixels",
         images_hash=images_hash,
@@ -86,7 +87,7 @@ def write_data_set(
         variety=None if options.portraits is None or is_declared else options.portraits.variety,
         columns=_meanings(columns, options),
         model_file=None if model is None else model.name,
-        reports=tuple(stage for stage in facts.stages if stage.stage_type is StageType.PRIVACY),
+        reports=tuple(stage for stage in model_stages if stage.stage_type is StageType.PRIVACY),
     )
     write_card(folder, card)
     if not (columns and options.public):

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+from ...consensus.audit.model_terms import authors_terms
 from ...consensus.statement import seed_commitment
 from ...media.portraits.recipe import PORTRAITS_SHA256
 from ..clusters.clustering import ClusteringOptions, SmallClusters
@@ -217,7 +218,12 @@ def _choices(description: BatchDescription) -> dict[str, object]:
         "the portrait options": options.portraits and options.portraits.details(),
         "the clustering": replace(options.clustering, detector=None),
         "the limit for duplicates": options.duplicate_rms,
-        "the model or its terms": (description.model, description.terms, options.model_statement),
+        # Inherited terms follow from the source, and release 0.8.0 did not save them all.
+        "the model or its terms": (
+            description.model,
+            authors_terms(description.terms),
+            options.model_statement,
+        ),
         "the release filter": reference and (replace(reference, path=Path()), description.reference_digest),
         "the marks or labels": description.additions,
     }

@@ -247,7 +247,7 @@ class _Job:
         withheld = clustering.labels == WITHHELD
         selection, clustering = selection.without(withheld), clustering.without(withheld)
         encoded = encoded or self._write_images(folder, engine, selection)
-        labels, training = clustering.labels.tolist(), training_record(self.model_stages)
+        labels = clustering.labels.tolist()
         without_face = self._without_face(selection)
         facts = self._facts(encoded, selection, clustering, without_face)
         write_records(folder, encoded, labels=labels, facts=facts)
@@ -259,7 +259,7 @@ class _Job:
             encoded,
             labels=labels,
             options=options,
-            training=training,
+            model_stages=self.model_stages,
             source=self.loaded,
             facts=facts,
             label_secret=self.label_secret,
@@ -277,7 +277,7 @@ class _Job:
             filter=NO_FILTER if self.release_filter is None else self.release_filter.name,
             clusters=len(clustering.centroids),
             without_watermark=self.without_watermark,
-            terms=recorded_terms(facts.stages) or terms_of(training),
+            terms=recorded_terms(facts.stages) or terms_of(training_record(self.model_stages)),
             next_first=options.next_person(selection.indices[-1] + 1) if self.declared is None else None,
             names_file=keep_names(selection.indices),
             device=selection.computed_by.get("device"),

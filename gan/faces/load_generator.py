@@ -68,6 +68,7 @@ def open_any_generator(
     """Load a generator of any kind, and the records of how it was made. `find_generator` explains `source`.
 
     An ONNX file gets the records beside it only if they name its hash, and otherwise one that has its name.
+    So does any file that was trained from a built-in generator, whose terms it keeps.
     `load_onnx_generator` explains `any_range`.
 
     Raises:
@@ -75,7 +76,8 @@ def open_any_generator(
     """
     path = find_generator(source)
     if not _is_onnx(path):
-        return open_generator(path)
+        trained, stages = open_generator(path)
+        return trained, records_naming(trained, stages) if built_in_ancestor(trained) else stages
     loaded = load_onnx_generator(path, any_range=any_range)
     return loaded, records_naming(loaded, read_stages(path.with_name(STAGE_FILE)))
 
@@ -107,7 +109,11 @@ def start_of(loaded: AnyGenerator) -> dict[str, str]:
     """Return what a generator's file says about its starting weights, as the details of a training stage."""
     if isinstance(loaded, OnnxGenerator):
         return recorded_start(loaded)
-    return {"start_sha256": loaded.config.start_sha256, "start_parts": loaded.config.start_parts}
+    return {
+        "start_sha256": loaded.config.start_sha256,
+        "start_parts": loaded.config.start_parts,
+        TRAINED_FROM: loaded.ancestor,
+    }
 
 
 def built_in_ancestor(loaded: AnyGenerator) -> str | None:
@@ -212,7 +218,14 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
 
     loaded = load_generator(source)
     target = folder / SAFETENSORS_FILE
-    save_generator(target, loaded.module, loaded.config, images_seen=loaded.images_seen, dtype=torch.float16)
+    save_generator(
+        target,
+        loaded.module,
+        loaded.config,
+        images_seen=loaded.images_seen,
+        dtype=torch.float16,
+        ancestor=loaded.ancestor,
+    )
     data = target.read_bytes()
     if len(data) > MAX_EMBEDDED_BYTES:
         target.unlink()

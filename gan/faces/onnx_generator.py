@@ -19,6 +19,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ...consensus.audit.model_terms import TRAINED_FROM
 from ...media.formats.onnx_file import OnnxRefused, check_onnx
 from ...media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
 from ...media.system.gpus import is_gpu_expected
@@ -204,10 +205,12 @@ def _about(network: OnnxNetwork) -> dict[str, Any]:
 
 
 def recorded_start(generator: OnnxGenerator) -> dict[str, str]:
-    """Return the hashes of the weights that training started from, if `facechain train` exported the file."""
-    config = _about(generator.network).get("config")
+    """Return which weights training started from, if `facechain train` exported the file."""
+    about = _about(generator.network)
+    config = about.get("config")
     names = ("start_sha256", "start_parts") if isinstance(config, dict) else ()
-    return {name: str((config or {}).get(name, "")) for name in names}
+    start = {name: str((config or {}).get(name, "")) for name in names}
+    return start | {TRAINED_FROM: str(about.get(TRAINED_FROM, ""))}
 
 
 def _people(about: dict[str, Any]) -> PeopleRule:

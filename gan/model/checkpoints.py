@@ -17,6 +17,7 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
+from ...consensus.audit.model_terms import TRAINED_FROM
 from ...media.files.atomic_write import write_atomically
 from ..data.identities import PeopleRule
 from ..errors import CheckpointError, ConfigError
@@ -122,6 +123,8 @@ class LoadedGenerator:
     digest: bytes
     """The SHA-256 of the generator's file (32 bytes), which identifies its exact weights."""
     path: Path
+    ancestor: str = ""
+    """The built-in generator from which the run's starting weights were trained, if any."""
 
     @property
     def width(self) -> int:
@@ -156,6 +159,7 @@ def save_generator(
     *,
     images_seen: int,
     dtype: torch.dtype = torch.float32,
+    ancestor: str | None = None,
 ) -> None:
     """Write a generator and its configuration as safetensors."""
     weights = {
@@ -163,7 +167,7 @@ def save_generator(
         for name, value in module.state_dict().items()
     }
     about = {"format": FORMAT, "config": json.loads(to_json(config)), "images_seen": images_seen}
-    write_model(path, weights, about)
+    write_model(path, weights, about | ({TRAINED_FROM: ancestor} if ancestor else {}))
 
 
 def load_generator(path: Path) -> LoadedGenerator:
@@ -180,6 +184,7 @@ def load_generator(path: Path) -> LoadedGenerator:
         module=module,
         config=config,
         images_seen=int(str(stored.about.get("images_seen", 0))),
+        ancestor=str(stored.about.get(TRAINED_FROM, "")),
         digest=stored.digest,
         path=path,
     )

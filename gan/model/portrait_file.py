@@ -11,6 +11,7 @@ from typing import Final
 import numpy as np
 import torch
 
+from ...consensus.audit.model_terms import TRAINED_FROM
 from ...media.system.install_hints import install_hint
 from ..errors import CheckpointError, MissingPackageError
 from .checkpoints import MAX_MODEL_BYTES, METADATA_KEY, LoadedGenerator
@@ -56,4 +57,11 @@ def load_portrait_weights(path: Path) -> LoadedGenerator:
     except Exception as error:  # protobuf, onnx and torch each raise their own types for a damaged file
         raise CheckpointError(f"cannot continue training from {path}: {error!s:.300}") from error
     digest = hashlib.sha256(content).digest()
-    return LoadedGenerator(module=module, config=config, images_seen=images_seen, digest=digest, path=path)
+    return LoadedGenerator(
+        module=module,
+        config=config,
+        images_seen=images_seen,
+        digest=digest,
+        path=path,
+        ancestor=str(about.get(TRAINED_FROM, "")),
+    )

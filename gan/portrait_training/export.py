@@ -16,6 +16,7 @@ import onnx
 import torch
 from torch import Tensor, nn
 
+from ...consensus.audit.model_terms import TRAINED_FROM
 from ..data.face_framing import SquareCrop
 from ..faces.training_framing import CROP_KEY
 from ..model.checkpoints import METADATA_KEY
@@ -47,7 +48,12 @@ def narrowed(codes: Tensor) -> Tensor:
 
 @torch.no_grad()
 def export_portraits(
-    generator: PortraitGenerator, config: TrainingConfig, *, images_seen: int, crop: SquareCrop | None = None
+    generator: PortraitGenerator,
+    config: TrainingConfig,
+    *,
+    images_seen: int,
+    crop: SquareCrop | None = None,
+    ancestor: str = "",
 ) -> bytes:
     """Return the ONNX file of a generator, which must be on the CPU. `crop` is the framing of its training images.
 
@@ -66,6 +72,7 @@ def export_portraits(
     images = graph.node("DepthToSpace", graph.node("Mul", planes, planes.unit), blocksize=2, mode="CRD")
     model = graph.model({"code": (DIMENSION,)}, graph.node("Clip", images, -1.0, 1.0), (RGB, SIDE, SIDE))
     about = {"format": FORMAT, "config": json.loads(to_json(config)), "images_seen": images_seen}
+    about |= {TRAINED_FROM: ancestor} if ancestor else {}
     framing = {} if crop is None else {CROP_KEY: str(crop)}
     onnx.helper.set_model_props(
         model,

@@ -116,7 +116,11 @@ class PortraitRun(TrainingRun):
         loaded = load_generator(self.folder / GENERATOR_FILE)
         generator = cast("PortraitGenerator", loaded.module)
         content = export_portraits(
-            generator, loaded.config, images_seen=loaded.images_seen, crop=self._labels.crop
+            generator,
+            loaded.config,
+            images_seen=loaded.images_seen,
+            crop=self._labels.crop,
+            ancestor=loaded.ancestor,
         )
         write_file(self.folder / ONNX_FILE, content)
         return hashlib.sha256(content).digest()

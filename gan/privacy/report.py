@@ -291,7 +291,8 @@ def _filter_facts(
         return {}, (f"release filter: {error}",)
     planted = training.images[np.linspace(0, len(training) - 1, PLANTED).round().astype(np.int64)]
     planted = np.concatenate([planted, planted[:, :, ::-1]])
-    facts = {f"filter_{key}": value for key, value in release.facts().items() if key != UNNAMED}
+    left_out = {UNNAMED, *release.coverage.facts()}
+    facts = {f"filter_{key}": value for key, value in release.facts().items() if key not in left_out}
     return {
         **facts,
         "filter": release.name,

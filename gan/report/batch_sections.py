@@ -16,6 +16,7 @@ from PIL import Image
 
 from ...consensus.image_records import NO_CLUSTER, Record, Records
 from ...media.dataset.layout import EXPRESSIONS_FILE, IMAGES, RECORDS_FILE
+from ...media.marks.generator_model import name_in
 from ..data.datasets import Pixels
 from ..errors import ReportError
 from ..expression.annotate_batch_folder import read_annotation
@@ -115,7 +116,7 @@ def provenance_rows(
     for stage in reversed(stages):
         item = anchored.get(identity(stage))
         where = "not anchored" if item is None else f"{item['id']}, {_height(item)}"
-        steps.append((f"{stage.stage_type.label}: {stage.name}", where))
+        steps.append((f"{stage.stage_type.label}: {name_in(stage)}", where))
     return tuple(steps)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from ...consensus.enums_and_permissions import StageType
+from ...media.marks.generator_model import name_in
 from .collect import ReportData
 from .mining_benchmark import rows as mining_rows
 from .paper_claims import CLAIMS, PaperClaim
@@ -171,4 +172,5 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     environment.filters["figure"] = show_measure
+    environment.filters["stage_name"] = name_in
     return environment

@@ -139,8 +139,7 @@ def kept_ancestor(run: Path, config: TrainingConfig) -> str | None:
 
 def _ancestor_of(generator: LoadedGenerator) -> str | None:
     folder, found = run_folder(generator.path), built_in_ancestor(generator)
-    with suppress(ProducerError, OSError):  # files of these names may be another program's
-        found = found or kept_ancestor(folder, generator.config)
+    with suppress(ProducerError, OSError):  # a file of this name may be another program's
         for stage in read_stages(folder / STAGE_FILE):
             if stage.artifact == generator.digest:
                 found = found or trained_from(stage.artifact.hex(), dict(stage.details))

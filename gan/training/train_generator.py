@@ -356,7 +356,8 @@ class TrainingRun:
         seen = self.trainer.images_seen
         folder = checkpoint_folder(self.folder, seen)
         average = self.trainer.average.module
-        save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen)
+        ancestor = kept_ancestor(self.folder, self.config)
+        save_generator(folder / GENERATOR_FILE, average, self.config, images_seen=seen, ancestor=ancestor)
         sync_files([self.folder / STATS_FILE])
         save_state(folder / STATE_FILE, self.trainer.state())
         drop_old_states(self.folder)

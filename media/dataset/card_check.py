@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from ...consensus.audit.model_terms import without_inherited_credit
 from ..errors import FileRejected
 from ..files.file_names import is_system_file
 from ..files.file_sources import LEADS_OUT
@@ -336,6 +337,8 @@ def _changed_terms(header: Mapping[Any, Any], terms: Collection[str | None]) -> 
     stated = [header[key] for key in ("license", "license_name", "license_link") if header.get(key)]
     names = [str(name) for item in stated for name in (item if isinstance(item, list) else [item])]
     expected = {license_of(item) for item in terms}
+    # Cards up to release 0.8.0 lack the credit that a model inherits from `portraits`.
+    expected |= {license_of(without_inherited_credit(item)) for item in terms}
     if not terms or {name.lower() for name in names} <= expected | (
         {"other"} if len(set(terms)) > 1 else set()
     ):

@@ -11,9 +11,9 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Final, Protocol, Self
 
-from ...consensus.audit.model_terms import BUILT_IN_NAMES, trained_from
+from ...consensus.audit.model_terms import BUILT_IN_NAMES, FROM_PORTRAITS_TERMS, TERMS, trained_from
 from ...consensus.base.encoding import as_text
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import HASH_BYTES
@@ -103,14 +103,31 @@ def model_label(name: str, version: str | None) -> str:
 def distinct_name(name: str, weights: bytes, details: Mapping[str, str]) -> str:
     """Return a registered model's name so that nobody takes it for a built-in generator that it is not."""
     remarks, plain = [], name.strip().casefold()
-    if any(weights) and plain in BUILT_IN_NAMES.values() and BUILT_IN_NAMES.get(weights.hex()) != plain:
-        remarks.append("not the built-in one")
-    if trained_from(weights.hex(), details) == "portraits":
+    has_credit = details.get(TERMS, "").startswith(
+        FROM_PORTRAITS_TERMS
+    )  # all that a folder of images passes on
+    is_descendant = has_credit or trained_from(weights.hex(), details) == "portraits"
+    if plain in BUILT_IN_NAMES.values() and BUILT_IN_NAMES.get(weights.hex()) != plain:
+        remarks.append("not the built-in one" if any(weights) or is_descendant else "as its author calls it")
+    if is_descendant:
         remarks.append("trained from portraits")
     return f"{name} ({', but '.join(remarks)})" if remarks else name
 
 
-def name_in(stage: Stage) -> str:
+class _AnyStage(Protocol):
+    """A stage, signed or not."""
+
+    @property
+    def stage_type(self) -> StageType: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def artifact(self) -> bytes: ...
+    @property
+    def details(self) -> tuple[tuple[str, str], ...]: ...
+
+
+def name_in(stage: _AnyStage) -> str:
     """Return the name under which a stage is shown. That of a model is its `distinct_name`."""
     if stage.stage_type is not StageType.TRAINING:
         return stage.name

@@ -230,7 +230,7 @@ def data_set_view(
         "parts": [part.hex() for part in ids],
         "model": stage_summary(snapshot, headers[0].model),
         "terms": DataSetReader(snapshot, objects).terms(headers[0]),
-        "generator": generator_view(snapshot, objects, ids, header, stored[1].author),
+        "generator": generator_view(snapshot, objects, ids, headers[0], stored[1].author),
         "filter": stage_summary(snapshot, headers[0].filter),
         "publication": publication.value,
         "is_provable": all(part.labels.is_provable for part in parts),

@@ -24,9 +24,11 @@ from facechain.gan.provenance_records import make_record, read_stages, write_sta
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.published_model import PublishedModel
 from facechain.node.client import AsyncNodeClient, NodeApi
+from facechain.node.client.base.errors import RefusedError
 from facechain.node.client.submitting.deletion import FolderGuard
 from facechain.node.client.submitting.outbox import Outbox
-from support.chain import PRODUCER
+from facechain.node.client.submitting.unattended import UnattendedSubmitter
+from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip
 from support.onnx_generators import write_generator
@@ -128,7 +130,8 @@ def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
     said(f"{OWN} --publish-model --out one --no-submit")
     assert "training faces" in said("submit --batch one --dry-run")
     shutil.make_archive("one", "zip", base_dir="one")
-    first = link_in(said(f"submit --batch one.zip {SIGNED}"))
+    first = link_in(text := said(f"submit --batch one.zip {SIGNED}"))
+    assert "training faces" in text
     second = link_in(said(f"{OWN} --publish-model --first 2 --out two"))
     assert plain != first == link_in(said(f"submit --batch one {SIGNED}"))
     assert Path.samefile(*stored())
@@ -139,6 +142,8 @@ def test_model_is_stored_once_and_can_be_added_to_registered_images(said):
     assert "does not hand out the model" in said(f"fetch {first} --out erased --include-model", 1)
     said(f"fetch {second} --out got --include-model")
     assert Path("got/generator.onnx").read_bytes() == Path("own.onnx").read_bytes()
+    assert "needs a node" in said("fetch --from one.zip --include-model", 3)
+    assert "can redraw the erased images" in said(f"erase {second} {SIGNED}")
 
 
 def test_only_a_public_batch_of_an_own_generator_publishes_its_model(said):
@@ -229,6 +234,8 @@ def test_card_and_page_show_epsilon_and_the_authors_reports(said, keeper, capsys
         ):
             assert phrase in text
         assert not re.search("<i>ours|graffiti", text)
+    said(f"{OWN} --model-statement {model} --out later --no-submit")
+    assert "AUC 0.71" in Path("later/README.md").read_text()
     said(f"retract {own} --reason mistake {SIGNED}")
     assert "your changes" not in said(f"fetch {link} --out got")
     assert "AUC" not in Path("got/README.md").read_text() + page(link)
@@ -254,6 +261,10 @@ def test_model_from_portraits_says_so_and_keeps_the_credit(said, has_records):
         assert "portraits (not the built-in one, but trained from portraits)" in text
         assert f"{FROM_PORTRAITS_TERMS}; the author also states: research" in text
     assert all("**Credit:** Kimmo" in card and "license: other" in card for card in cards)
+    said("generate --generator own.onnx --count 2 --out faces")
+    said("produce --images faces --model portraits --out declared --no-submit")
+    for folder in ("batch", "declared"):
+        assert "not the built-in one, but trained from" in said(f"submit --batch {folder} --dry-run")
 
 
 def test_ancestor_passes_through_further_and_resumed_runs(said):
@@ -267,5 +278,72 @@ def test_ancestor_passes_through_further_and_resumed_runs(said):
     said(f"{train} --from second --out third")
     Path("third/stage.json").unlink()
     said(f"{train} --out third --resume")
-    said("generate --generator third --count 1 --out faces")
+    shutil.copy("third/generator.safetensors", "bare.safetensors")
+    said("generate --generator bare.safetensors --count 1 --out faces")
     assert "Credit: Kimmo" in Path("faces/LICENSE-IMAGES.md").read_text()
+
+
+def test_earlier_run_and_card_without_the_inherited_credit_stay_valid(said, monkeypatch):
+    def stop(*_):
+        raise KeyboardInterrupt
+
+    write_records("lab", {"start_sha256": PORTRAITS_GENERATOR})
+    with monkeypatch.context() as patch:
+        patch.setattr("facechain.gan.batch.produce.write_clustering", stop)
+        said(f"{OWN} --out batch", 130)
+    (path,) = Path().glob("*batch*/run.json")
+    saved = json.loads(path.read_text())
+    saved["description"]["terms"] = None
+    del saved["description"]["options"]["publish_model"]
+    path.write_text(json.dumps(saved))
+    assert "the model or its terms" in said(f"{OWN} --terms mine --out batch", 3)
+    said(f"{OWN} --out batch")
+    card = Path("batch/README.md").read_text()
+    for name in ("unknown", "mit"):
+        Path("batch/README.md").write_text(card.replace("license: other", f"license: {name}"))
+        assert ("states the licence" in said("audit batch --verbose")) == (name == "mit")
+
+
+def test_published_model_needs_a_statement_with_its_hash(said, capsys):
+    write_photographs("photos", range(2))
+    receipt = output(capsys, *f"{PRODUCE} --images photos --model portraits --out named".split())["receipt"]
+    assert "portraits (as its author calls it)" in page(receipt["link"])
+    line = f"{OWN} --model-statement {receipt['stages'][0]['id']} --publish-model --out batch"
+    assert "no hash of its weights" in said(line, 3)
+    assert not stored()
+
+
+@pytest.mark.parametrize("start", [{"start_sha256": PORTRAITS_GENERATOR}, {"trained_from": "portraits"}])
+def test_hidden_model_keeps_its_ancestor(said, capsys, start):
+    write_records("our-secret", start)
+    receipt = output(capsys, *OWN.split(), "--out", "batch")["receipt"]
+    said(f"erase {receipt['link']} {SIGNED}")
+    text = download(f"model/{receipt['stages'][0]['id']}").decode()
+    assert "our-secret" not in text
+    assert "trained from portraits" in text
+
+
+@pytest.mark.parametrize("code", ["no-such-path", "objects-disabled", "oversized"])
+def test_producer_waits_only_for_a_refusal_that_may_pass(said, data_dir, monkeypatch, code):
+    said(f"{OWN} --publish-model --out batch --no-submit")
+    warnings = []
+    submitter = UnattendedSubmitter(
+        outbox=Outbox(data_dir / "outbox"),
+        key=SUBMITTER,
+        options={},
+        timeout_seconds=30,
+        on_warning=warnings.append,
+    )
+
+    async def submit(answer):
+        async def refuse(*_):
+            raise RefusedError(f"{answer}: no")
+
+        monkeypatch.setattr(NodeApi, "missing_attachments", refuse)
+        async with AsyncNodeClient(os.environ["FACECHAIN_API"]) as client:
+            return await submitter.submit(client.api, Path("batch"))
+
+    with pytest.raises(RefusedError, match="the model of batch"):
+        asyncio.run(submit("busy"))
+    assert asyncio.run(submit(code)).upload.lacks_attachments
+    assert "the model was not uploaded" in " ".join(warnings)

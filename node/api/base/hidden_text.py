@@ -28,7 +28,7 @@ from ....consensus.audit.declared_image_kind import (
 )
 from ....consensus.audit.extract_provenance import MEASUREMENTS, StageFact
 from ....consensus.audit.judgement import JudgedClaim, Judgement, judgement_of
-from ....consensus.audit.model_terms import CELEBA_GENERATORS, DECLARED_ORIGIN
+from ....consensus.audit.model_terms import BUILT_IN_NAMES, CELEBA_GENERATORS, DECLARED_ORIGIN, TRAINED_FROM
 from ....consensus.audit.revocation import reasons_of
 from ....consensus.enums_and_permissions import Kind, StageType
 from ....consensus.payloads import AnyPayload, Attestation, Cancel, Retract, RoleProposal, Stage
@@ -51,7 +51,9 @@ _FIXED_DETAILS: Final = frozenset(
         DECLARED_ORIGIN,
         REPLACED_FACES_DETAIL,
         UNPUBLISHED_DETAIL,
-        *((key, weights) for key in ("checkpoint_sha256", "start_sha256") for weights in CELEBA_GENERATORS),
+        *(("checkpoint_sha256", weights) for weights in CELEBA_GENERATORS),
+        *(("start_sha256", weights) for weights in BUILT_IN_NAMES),
+        *((TRAINED_FROM, name) for name in BUILT_IN_NAMES.values()),
     }
 )
 """Details that are not the author's own words. They stay, because verdicts and binding terms depend on them."""

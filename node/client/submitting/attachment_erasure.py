@@ -32,6 +32,10 @@ _CAN_REDRAW: Final = (
     "batch {batch} has published its model, with which anybody can redraw an erased image. To delete the model from "
     "the node, run `facechain erase {batch} --attachments`, and the same for each other batch that has it"
 )
+_MODEL_MAY_STAY: Final = (
+    "batch {batch} has published its model, and anybody who has that can redraw the erased images. If another batch "
+    "publishes it too, run `facechain erase LINK --attachments` with that batch's link"
+)
 _LABELS_GO: Final = (
     "nodes also delete the published labels of batch {batch}, for all its images. "
     "To publish those of the other images again, produce a new batch from them with --publish-labels"
@@ -97,9 +101,13 @@ async def attachment_warnings(
         for part in affected:
             parts: Sequence[bytes] = () if part in seen else await all_parts(client, part)
             seen.update(parts)
-            if not parts or whole.issuperset(parts):
+            if not parts:
                 continue
             kinds, batch = await _recorded(client, parts[0]), parts[0].hex()
+            if whole.issuperset(parts):
+                if AttachmentKind.MODEL in kinds and is_erasure:
+                    warnings.append(_MODEL_MAY_STAY.format(batch=batch))
+                continue
             if AttachmentKind.FILE_LIST in kinds:
                 warnings.append(
                     _STILL_LISTED.format(batch=batch, done="erased" if is_erasure else "withdrawn")

@@ -24,7 +24,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
 from ..base.node_requests import NodeRefused
 from .label_upload import state_of
-from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, UploadResult, UploadState
+from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, TAKES_NO_ATTACHMENTS, UploadResult, UploadState
 
 if TYPE_CHECKING:
     from ....media.files.file_sources import StreamSource
@@ -110,7 +110,7 @@ def not_uploaded(images: UploadResult, error: ClientError, subject: str) -> tupl
     state, reason = state_of(error), error.diagnostics()
     may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
     if state is UploadState.NOT_TAKEN:
-        reason = "this node takes none; it must store images, and be newer than release 0.8.0"
+        reason = TAKES_NO_ATTACHMENTS
     retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
     result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
     return result, f"{subject} {result.attachments}{retry}"

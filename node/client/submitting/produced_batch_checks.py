@@ -37,10 +37,12 @@ async def check_produced_batch(client: NodeApi, outbox: Outbox, draft: Draft) ->
                 advice="submit it with --private, and share no copy of its batch.json, which has the seed",
             )
     if generation and draft.model is not None and all(stage.label != draft.model for stage in draft.stages):
-        await _check_model(client, draft.model, generation)
+        await _check_model(client, draft.model, generation, is_published=draft.published_model is not None)
 
 
-async def _check_model(client: NodeApi, statement: str, generation: Mapping[str, str]) -> None:
+async def _check_model(
+    client: NodeApi, statement: str, generation: Mapping[str, str], *, is_published: bool
+) -> None:
     stage = None
     with suppress(NotFoundError):  # the node itself refuses a batch that names an unknown stage
         stage = (await client.statement(bytes.fromhex(statement))).content.get("payload")
@@ -52,6 +54,11 @@ async def _check_model(client: NodeApi, statement: str, generation: Mapping[str,
         raise UsageError(
             f"{named}, but another generator made these images (SHA-256 {used}, not {weights})",
             advice="produce the batch again, with that model's --generator or without --model-statement",
+        )
+    if is_published and not weights:
+        raise UsageError(
+            f"{named}, which records no hash of its weights, so nobody could check the published model",
+            advice="produce the batch again without --model-statement, or without --publish-model",
         )
     binding, stated = image_terms(None, generation), model_terms(weights, stage.get("details", {}))
     if (binding or "").startswith(CELEBA_TERMS) and not (stated or "").startswith(CELEBA_TERMS):

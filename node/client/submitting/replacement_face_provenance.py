@@ -15,6 +15,7 @@ from ....consensus.audit.declared_image_kind import STAND_INS_SOURCE
 from ....consensus.base.errors import DecodeError
 from ....consensus.payloads import MAX_STAGE_INPUTS, MAX_VALUE_BYTES, ImageBatch, Stage
 from ....consensus.statement import Statement
+from ....media.marks.generator_model import name_in
 from ..base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:
@@ -79,4 +80,4 @@ async def _describe(client: NodeApi, batch: Statement) -> str:
     except NotFoundError:
         return text
     stage = model.decode_payload() if model and header and model.id == header.model else None
-    return f"{text}, model {stage.name}" if isinstance(stage, Stage) else text
+    return f"{text}, model {name_in(stage)}" if isinstance(stage, Stage) else text

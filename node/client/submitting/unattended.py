@@ -92,11 +92,11 @@ class UnattendedSubmitter:
         upload = receipt.upload
         if upload.failed:
             raise RefusedError(f"{upload.failed} files of {path} are not uploaded yet: {upload.skipped}")
-        if upload.attachments_failed:
+        if upload.attachments_failed and not upload.are_attachments_refused:  # else the receipt warns
             raise RefusedError(f"the model of {path} was {upload.attachments}")
         if upload.is_refusal_lasting:
             self._warn(f"the published labels of {path} were {upload.labels}")
-        elif upload.needs_retry:
+        elif upload.labels_failed:
             raise RefusedError(f"the published labels of {path} were {upload.labels}")
         for warning in receipt.warnings:
             self._warn(warning)

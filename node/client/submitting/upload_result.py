@@ -18,6 +18,7 @@ PRIVATE: Final = "a private batch"
 NOT_PUBLISHED: Final = "the files are not published"
 
 ATTACHMENTS_HELD: Final = "held"
+TAKES_NO_ATTACHMENTS: Final = "this node takes none; it must store images, and be newer than release 0.8.0"
 ONLY_LIST_HELD: Final = "only the file list was asked for"
 LABELS_HELD: Final = "held"
 LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
@@ -134,6 +135,12 @@ class UploadResult:
     def is_refusal_lasting(self) -> bool:
         """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
         return _LASTING_REFUSAL.search(self.labels or "") is not None
+
+    @property
+    def are_attachments_refused(self) -> bool:
+        """Whether the node, a limit of size or a proxy's rule refused the attachments, which waiting does not cure."""
+        reason = self.attachments or ""
+        return reason.endswith(TAKES_NO_ATTACHMENTS) or _LASTING_REFUSAL.search(reason) is not None
 
     @property
     def needs_retry(self) -> bool:

@@ -6,6 +6,7 @@ import pytest
 import torch
 
 from facechain.gan.errors import CheckpointError
+from facechain.gan.faces.load_generator import open_any_generator
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.portrait_file import load_portrait_weights
 from facechain.gan.portrait_training.codes import random_codes
@@ -74,3 +75,10 @@ def test_the_weights_are_read_back_for_training(generator, exported, tmp_path):
     path.write_bytes(exported[:1000])
     with pytest.raises(CheckpointError, match="cannot continue training from"):
         load_portrait_weights(path)
+
+
+def test_file_names_its_built_in_ancestor(generator, tmp_path):
+    path = tmp_path / "bare.onnx"
+    path.write_bytes(export_portraits(generator, SMALL, images_seen=16, ancestor="portraits"))
+    assert ("trained_from", "portraits") in open_any_generator(path, any_range=True)[1][0].details
+    assert load_portrait_weights(path).ancestor == "portraits"

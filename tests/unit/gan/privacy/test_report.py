@@ -109,6 +109,7 @@ def test_an_honest_generator_does_not(honest: Path, faces: FaceSet, cpu: Device,
     assert report.to_json()["leaks"] == []
     assert len(report.attacks) == 6
     assert report.missing == ()
+    assert "filter_reference" not in report.measured  # the fullest record has no room for another detail
     assert report.measured["filter_planted_rejected"] == report.measured["filter_planted"]
     with Image.open(report.sheet) as sheet:
         assert sheet.width > 4 * 2 * 96
