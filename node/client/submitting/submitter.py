@@ -274,8 +274,9 @@ async def resume_batches(
         for group, draft in in_signed_order([(group, draft) for group, draft in batches if group.path in due])
     ]
     failures = await _keep_links(client, queue, warn)
-    for failure in {error for _, error in failures.values()}:
-        delivery.get("on_failure", lambda *_: None)(failure, None)
+    if on_failure := delivery.get("on_failure"):
+        for failure in {error for _, error in failures.values()}:
+            on_failure(failure, None)
     for group, draft, submitter in queue:
         if group.path in failures and not await _needs_no_statement(client, group):
             key, failure = failures[group.path]
