@@ -10,7 +10,7 @@ from ...consensus.audit.model_terms import registered_terms
 from ...media.dataset.layout import METADATA_FILE
 from ...media.dataset.title import title_of
 from ...media.files.image_finder import SHOWN_MAX
-from ...media.marks.generator_model import name_in
+from ...media.marks.generator_model import name_for_programs
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.auditing.data_set.results import BatchAudit
 from ...node.client.auditing.image.bulk_audit import ImageProblem
@@ -65,7 +65,7 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "newer_version": found.newer_version and found.newer_version.to_json(),
         "network_from_link": found.network_from_link,
         "authors": [key.hex() for key in found.batch.authors],
-        "model": None if provenance.model is None else name_in(provenance.model.stage),
+        "model": None if provenance.model is None else name_for_programs(provenance.model.stage),
         "terms": registered_terms(provenance),
         "registered": found.registered,
         "present": None if found.folder is None else found.present,

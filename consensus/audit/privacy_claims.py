@@ -68,7 +68,7 @@ def compared_with(details: Mapping[str, str]) -> str:
         FilterReference.OTHER: "other faces, and not with the training data",
     }
     return phrases.get(
-        details.get(REFERENCE, ""), "real faces; whether they are the training data is unknown"
+        details.get(REFERENCE, ""), "a reference set; whether that is the training data is unknown"
     )
 
 

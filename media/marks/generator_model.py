@@ -148,3 +148,9 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
         ) from error
     if not text.strip():
         raise MarkError(f"{problem}: it is empty").with_values(expected="some text", got="nothing")
+
+
+def name_for_programs(stage: _AnyStage) -> str:
+    """Return the registered name for a field that programs compare. Only a false built-in name gets a remark."""
+    is_namesake = any(stage.artifact) and stage.name.strip().casefold() in BUILT_IN_NAMES.values()
+    return name_in(stage) if is_namesake else stage.name

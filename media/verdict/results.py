@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from ...consensus.base.exit_codes import ExitCode
-from ..marks.generator_model import name_in
+from ..marks.generator_model import name_for_programs
 
 if TYPE_CHECKING:
     from ...consensus.audit.combine_registrations import Result
@@ -161,7 +161,7 @@ class VerdictRegistration:
             author=provenance.author,
             author_name=provenance.author_name,
             time_ms=provenance.block_time_ms,
-            model=None if provenance.model is None else name_in(provenance.model.stage),
+            model=None if provenance.model is None else name_for_programs(provenance.model.stage),
             batch=provenance.batch,
             record=provenance.record_index,
             height=provenance.height,

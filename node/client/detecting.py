@@ -103,7 +103,9 @@ class MarkDetector:
             found = result.apply_to_detection(item.found)
             item = replace(item, found=found, exit_code=found.finding.exit_code, reproduction=result)
         if self.regenerate and not item.regenerated and item.exit_code is ExitCode.OK:
-            return replace(item, exit_code=ExitCode.FAILED)
+            return replace(
+                item, exit_code=ExitCode.UNVOUCHED
+            )  # it could not be checked; a mismatch has failed above
         return item
 
     async def _check(self, data: bytes, name: str) -> Detected:

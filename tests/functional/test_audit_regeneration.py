@@ -76,7 +76,7 @@ def test_file_hash_is_proven_only_by_its_file(keeper, capsys):
     batch = register(keeper, BATCH, 2, instead={1: photograph("JPEG")}, keep_pixel_hash=True)
     honest, false = (record.file_hash.hex() for record in batch.records)
     assert "was not compared" in said(capsys, "audit", false)
-    assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=2)
+    assert "was not compared" in said(capsys, "audit", false, "--regenerate", code=8)
     assert "does not have the pixels" in said(capsys, "attest", batch.files[1], "--key", "sam", code=2)
     with NodeClient() as client:
         client.ask(lambda api: api.put_objects([file.read_bytes() for file in batch.files]))
@@ -99,8 +99,8 @@ def test_image_that_cannot_be_tried_stays_a_claim(node, capsys, claims, why):
     for arguments in (("audit", face), ("detect", face), ("audit", BATCH), ("audit", face.parent)):
         text = said(capsys, *arguments)
         assert why in text
-        assert "no photograph" not in text
-        assert run([*map(str, arguments), "--regenerate"]) in {2, 3}
+        assert "Proven:" not in text
+        assert run([*map(str, arguments), "--regenerate"]) == (3 if arguments == ("audit", face) else 8)
         capsys.readouterr()
     with NodeClient() as client, pytest.raises(ClientError):
         client.audit(face, regenerate=True)
@@ -166,7 +166,7 @@ def test_sample_is_counted_and_proves_no_batch(node, capsys, monkeypatch):
         monkeypatch.setattr(module, "SAMPLE_IMAGES", 1)
     text = said(capsys, "audit", BATCH)
     assert "only a random sample of 1 image was" in text
-    assert "no photograph" not in text
+    assert "Proven:" not in text
 
     def sample():
         return [row["regenerated"] for row in lines(capsys, "audit", BATCH)]
@@ -211,7 +211,7 @@ def test_folder_audit_names_each_bad_image(node, capsys):
     text = said(capsys, "audit", BATCH, code=2)
     assert "missing images/00000000.png, images/00000003.png" in text
     assert "not checked: mine" in text
-    assert "no photograph" not in text
+    assert "Proven:" not in text
 
 
 def test_deleted_table_is_missing_if_labels_are_registered(node, capsys):

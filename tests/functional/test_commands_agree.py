@@ -166,8 +166,7 @@ def check_list(history, command):
     entries = {entry["id"]: entry for entry in command("list")[1][0]["data_sets"]}
     for number, batch in enumerate(history.batches):
         entry, withdrawn = entries[batch.parts[0].hex()], history.withdrawn_in(number)
-        # The list does not search later batches for requests to erase the same files.
-        erased = history.erased_in(number) & {index for other, index in history.erased if other <= number}
+        erased = history.erased_in(number)
         assert entry["removed_images"] == len(withdrawn | erased), number
         assert (entry["result"] == "withdrawn") is (len(withdrawn) == len(batch.files)), number
 

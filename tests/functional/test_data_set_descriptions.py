@@ -142,7 +142,7 @@ def test_card_says_what_skin_means_in_its_variety(variety):
     model = SimpleNamespace(name="portraits", artifact=PORTRAITS_SHA256, details=())
     write_card(Path(), replace(OTHERS, model=model, is_declared=False, variety=variety))
     for text in (Path("README.md").read_text(), Path("croissant.json").read_text()):
-        assert ("is largely dim light" in text, "is well lit" in text) == (
+        assert ("is largely dim light" in text, "not for dim light" in text) == (
             variety != "studio",
             variety == "studio",
         )

@@ -97,14 +97,14 @@ def test_intact_set_is_proven_and_complete(check, network, form):
             "CC BY 4.0",
         ):
             assert fact in text
-        assert ("Not checked" in text, "no photograph" in text) == (False, form == "folder")
+        assert ("Not checked" in text, "no image in this folder" in text) == (False, form == "folder")
 
 
-@pytest.mark.parametrize("form", ["zip", "Parquet"])
+@pytest.mark.parametrize("form", ["tar in a zip", "Parquet"])
 def test_suggested_command_writes_an_exact_folder(check, form):
     path = FORMS[form](FACES, OUT)
     for text in check(path, "--exact", code=2):
-        words = shlex.split(text.partition("as a whole: facechain")[2].partition("FAILED")[0])
+        words = shlex.split(text.partition("as a whole: facechain")[2].partition("NOT EXACT")[0])
         assert run(words) == 0
         check(words[words.index("--out") + 1], "--exact")
 

@@ -22,7 +22,7 @@ from .batch_listings import withdrawals_view
 from .batch_summary import BatchSummary
 
 PROOFS_KEPT_BYTES: Final = 160 * 2**20
-"""Memory for recent proofs. It is enough for a batch of a million images."""
+"""Memory for recent proofs."""
 MANY_PARTS: Final = 25
 MANY_PARTS_KEPT_MS: Final = 3_600_000
 """The final proof of a verified batch with more than `MANY_PARTS` parts outlasts newer checkpoints for this long."""
@@ -51,7 +51,8 @@ class BatchProofs:
     def of(self, snapshot: ChainSnapshot, proofs: ProofFiles, summary: BatchSummary) -> BatchProof:
         """Return the proof of a batch, with the errors of `batch_evidence`.
 
-        One that leads to a checkpoint is kept until the next checkpoint, or until an image is removed. One that leads
+        One that leads to a checkpoint is kept until the next checkpoint (with many parts, for `MANY_PARTS_KEPT_MS`), or
+        until an image is removed. One that leads
         to the tip is kept while only empty blocks follow.
         """
         parts, tip = tuple(part.id for part in summary.parts), (snapshot.height, snapshot.tip.hash)

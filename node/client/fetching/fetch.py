@@ -30,7 +30,7 @@ from ....media.errors import FileRejected
 from ....media.files.atomic_write import write_file
 from ....media.files.image_finder import join_names
 from ....media.files.listed_paths import OWN_PROOF
-from ....media.marks.generator_model import name_in
+from ....media.marks.generator_model import name_for_programs
 from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
 from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
 from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
@@ -367,7 +367,7 @@ def _result(
         network_id=registration.network_id,
         author=registration.author,
         author_name=batch.provenance.author_name,
-        model=None if model is None else name_in(model.stage),
+        model=None if model is None else name_for_programs(model.stage),
         is_model_published=PublishedModel.of(batch.provenance) is not None,
         names_portraits=names_portraits(batch.provenance),
         terms=registration.terms,

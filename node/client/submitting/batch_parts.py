@@ -74,7 +74,9 @@ async def is_split_version(client: NodeApi, batch: bytes) -> bool:
         if isinstance(header, dict) and header.get("part_count") != 1 and header.get("part_index") == 0:
             return bool(version_key(await clustering_details(client, header)))
         if "author" not in content and len(await all_parts(client, batch)) > 1:  # it was pruned
-            return (await versions_of(client, batch)).hash("id") == batch
+            # A second registration of the same images also goes by its first part, and is no version.
+            versions = await versions_of(client, batch)
+            return versions.hash("id") == batch and bool(list(versions.objects("earlier")))
     return False
 
 

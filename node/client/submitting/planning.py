@@ -189,7 +189,7 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
     from ....media.dataset.file_list import FileList
     from ....media.dataset.published_model import RISKS
-    from ....media.marks.generator_model import name_in
+    from ....media.marks.generator_model import name_for_programs
 
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(
@@ -201,7 +201,9 @@ def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan
         public=draft.public,
         publication=draft.publication.value,
         stages=tuple(stage.label for stage in draft.stages),
-        model=next((name_in(stage) for stage in folder.stages if stage.label == folder.model), folder.model),
+        model=next(
+            (name_for_programs(stage) for stage in folder.stages if stage.label == folder.model), folder.model
+        ),
         parts=tuple(len(part.payload.records) for part in parts),
         images_per_part=records_per_part(genesis.params, public=draft.public),
         payload_bytes=sum(len(part.payload.encode()) for part in parts),

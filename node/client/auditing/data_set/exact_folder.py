@@ -20,6 +20,7 @@ from .....media.dataset.layout import FETCHED_FILES, IMAGES, PRODUCED_FILES, PRO
 from .....media.errors import FileRejected
 from .....media.files.file_names import is_litter
 from .....media.files.image_finder import join_names
+from .....media.files.zip_archive import is_archive_name
 from ...base.errors import ClientError
 from .claimed_batch import named_in
 
@@ -61,7 +62,12 @@ def with_exactness(
         return found
     if folder.is_whole_folder and all(map(is_litter, others := _other_entries(folder.path))):
         return replace(found, exact_without=tuple(others))
-    return replace(found, is_exact_if_unpacked=not added and not folder.path.is_dir())
+    archives = [
+        path
+        for path in (folder.path, *folder.path.parents)
+        if is_archive_name(path.name) and not path.is_dir()
+    ]
+    return replace(found, is_exact_if_unpacked=not added and len(archives) == 1)
 
 
 def _why_other_contents(
