@@ -337,9 +337,10 @@ def check_calibration_faces(
         ).with_values(expected="none", got=str(len(shared)))
     pairs = len(training) * len(held_out) if pairs is None else pairs
     if pairs * rate < 1:
+        higher_rate = f", or raise --false-match-rate up to {MAX_FALSE_MATCH_RATE:g}"
         raise TooFewFacesError(
             f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
-            hint="use more faces",
+            hint="use more faces" + (higher_rate if rate < MAX_FALSE_MATCH_RATE else ""),
         ).with_values(expected=f"at least {round(1 / rate)}", got=str(pairs))
 
 

@@ -120,7 +120,7 @@ def test_copies_and_round_avatars_are_confirmed_until_the_face_is_erased(keeper,
 
 def test_a_file_hash_is_proven_only_if_the_regenerated_file_has_it(keeper, tmp_path):
     batch = register(keeper, tmp_path / "batch", 2, instead={1: photograph()}, keep_pixel_hash=True)
-    assert [run(["audit", record.file_hash.hex(), "--regenerate"]) for record in batch.records] == [0, 2]
+    assert [run(["audit", record.file_hash.hex(), "--regenerate"]) for record in batch.records] == [0, 8]
 
 
 def test_a_false_seed_confirms_nothing(keeper, tmp_path, capsys):

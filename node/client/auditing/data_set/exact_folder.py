@@ -20,7 +20,8 @@ from .....media.dataset.layout import FETCHED_FILES, IMAGES, PRODUCED_FILES, PRO
 from .....media.errors import FileRejected
 from .....media.files.file_names import is_litter
 from .....media.files.image_finder import join_names
-from .....media.files.zip_archive import is_archive_name
+from .....media.files.tar_archive import TAR_SUFFIXES
+from .....media.files.zip_archive import ARCHIVE_SUFFIX
 from ...base.errors import ClientError
 from .claimed_batch import named_in
 
@@ -65,7 +66,7 @@ def with_exactness(
     archives = [
         path
         for path in (folder.path, *folder.path.parents)
-        if is_archive_name(path.name) and not path.is_dir()
+        if path.name.lower().endswith((ARCHIVE_SUFFIX, *TAR_SUFFIXES)) and not path.is_dir()
     ]
     return replace(found, is_exact_if_unpacked=not added and len(archives) == 1)
 
