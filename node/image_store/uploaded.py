@@ -265,6 +265,7 @@ class UploadedFiles(HashedFiles):
         with self._lock:
             if self.remote is not None:
                 self.listed.add(digest, Location.BUCKET)
+                self.damaged.discard(digest)  # the bucket has confirmed the good copy
             elif self._local_size(digest) != len(data):
                 self._unsynced.add(digest)  # first, since other threads see the file at once
                 self._discarded.discard(digest)

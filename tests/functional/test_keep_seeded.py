@@ -24,7 +24,7 @@ from facechain.media.dataset.published_labels import RecordedFile
 from facechain.node import http_server
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.api.handlers import published_labels
+from facechain.node.api.handlers import attachments
 from facechain.node.client.base.low_level_client import NodeApi
 from support.commands import output
 from support.onnx_generators import write_portraits
@@ -119,7 +119,7 @@ class World:
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(ImageFileStore, "_check_space", refuse_if_full)
             if kind == "takes only small labels":
-                patch.setattr(published_labels, "FILE_BYTES_MAX", 1)
+                patch.setattr(attachments, "FILE_BYTES_MAX", 1)
             if kind == "takes no labels":
                 routes = tuple(route for route in http_server.ROUTES if not route.path.endswith("/labels"))
                 patch.setattr(http_server, "ROUTES", routes)

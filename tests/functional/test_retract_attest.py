@@ -169,7 +169,7 @@ def test_without_the_model_there_is_nothing_to_attest(
     batch: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
     text = refused(capsys, 3, "attest", image(batch, 0), "--key", "carol")
-    assert "the built-in generator is not the registered model" in text
+    assert "the registered model is not built in" in text
     assert "cannot be generated again or attested" in text
     plain = images(tmp_path / "plain", 1)
     output(capsys, *submit(plain))

@@ -28,7 +28,7 @@ OVERVIEWS_KEPT: Final = 128
 INDEXES_KEPT: Final = 8
 """The number of lists whose attachments stay in memory for uploads, with 40 bytes for each."""
 
-_README_NAMES: Final = frozenset({"readme", "readme.md", "readme.rst", "readme.txt"})
+_README_NAMES: Final = frozenset(map(str.lower, ("README", "README.md", "README.rst", "README.txt")))
 _READING: Final = threading.Lock()
 """Lets concurrent requests wait for one reading of a long list."""
 
