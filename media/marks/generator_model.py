@@ -152,5 +152,6 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
 
 def name_for_programs(stage: _AnyStage) -> str:
     """Return the registered name for a field that programs compare. Only a false built-in name gets a remark."""
-    is_namesake = any(stage.artifact) and stage.name.strip().casefold() in BUILT_IN_NAMES.values()
+    is_known = any(stage.artifact) or dict(stage.details).get(TERMS, "").startswith(FROM_PORTRAITS_TERMS)
+    is_namesake = is_known and stage.name.strip().casefold() in BUILT_IN_NAMES.values()
     return name_in(stage) if is_namesake else stage.name
