@@ -342,7 +342,8 @@ def test_failed_audit_saves_no_proof(node, capsys, tmp_path, monkeypatch):
     batch = register(node, Path("batch"), 2, instead={1: photograph()})
     for subject in (str(batch.files[1]), "batch", batch.group.hex()):
         assert run(["audit", subject, "--proof", "saved"]) == 2
-        assert "saved: not written, the audit " in capsys.readouterr().err
+        outcome = "failed" if subject.endswith(".png") else "did not pass"
+        assert f"saved: not written, the audit {outcome}" in capsys.readouterr().err
     assert not Path("saved").exists()
 
 
