@@ -105,7 +105,7 @@ def test_celeba_faces_do_not_get_the_terms_of_another_model(monkeypatch, capsys)
     assert "another generator made" in refusal(capsys, *PRODUCE, *statement, "--out", "celeba")
     assert "lacks the terms" in refusal(capsys, *PRODUCE, *statement, "--images", "celeba", "--out", "copy")
 
-    async def unchecked_as_in_0_5_0(*_):
+    async def unchecked_as_in_0_5_0(*_, **__):
         pass
 
     monkeypatch.setattr(produced_batch_checks, "_check_model", unchecked_as_in_0_5_0)
