@@ -269,6 +269,7 @@ class PeerHub:
             self.perform(
                 self.sync.on_connected(link.id, now, outbound=link.dialed is not None, version=version)
             )
+            self.sync.clocks[link.id].is_transferring = link.connection.is_transferring
             waiting = (*self._runner.mempool.pool.leaves(), *self._runner.chain.votes.told())
             self.perform(self.relay.on_connected(link.id, waiting, blocks_only=link.blocks_only))
             if not link.blocks_only:

@@ -43,6 +43,8 @@ class Download:
     Peers that were asked earlier and were too slow may still answer too.
     """
     ready: ReadyBlock | None = None
+    asked: float = 0.0
+    """Monotonic time of the latest request for this body."""
 
     @property
     def size_bytes(self) -> int:

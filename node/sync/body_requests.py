@@ -184,7 +184,7 @@ class BodyRequester:
         if block_hash in state.in_flight:
             state.give_up(block_hash, self._limits)
         state.in_flight[block_hash] = ask
-        download.owner = peer
+        download.owner, download.asked = peer, ask.asked
 
     # Timeouts.
 
@@ -194,14 +194,25 @@ class BodyRequester:
             self._release(peer, block_hash)
 
     def is_late(self, peer: PeerId, state: SyncPeer, now: float) -> bool:
-        """Cancel a peer's timed-out body requests, and return whether there were any."""
-        late = [item for item, ask in state.in_flight.items() if ask.is_silent(now, state.clock)]
-        if state.in_flight and not late:
-            late = self._overdue_body(peer, state, now)
+        """Cancel a peer's timed-out body requests, and return whether there were any.
+
+        During a slow transfer they stay pending for longer, but other peers may be asked too.
+        """
+        late = self._late_bodies(peer, state, now)
+        for block_hash in late:
+            self._release(peer, block_hash)
+        if late and (extra := state.clock.extra_seconds()):
+            late = self._late_bodies(peer, state, now - extra)
         for block_hash in late:
             self._release(peer, block_hash)
             state.give_up(block_hash, self._limits)
         return bool(late)
+
+    def _late_bodies(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
+        late = [item for item, ask in state.in_flight.items() if ask.is_silent(now, state.clock)]
+        if state.in_flight and not late:
+            return self._overdue_body(peer, state, now)
+        return late
 
     def _overdue_body(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
         """Check whether a peer's oldest request for a block body has timed out.

@@ -278,13 +278,23 @@ class BodySync(BodyRequester):
             if ready := download.ready:
                 is_over = now >= ready.deadline
             else:
-                is_over = download.owner is None and block_hash not in wanted
+                is_unwanted = download.owner is None and block_hash not in wanted
+                is_over = is_unwanted and not self._may_resume(download, now)
             if not is_over and not self.is_settled(block_hash):
                 continue
             self.downloads.drop(block_hash)
             if ready is not None and block_hash == self._chain.tree.tip.hash:
                 tip_source = ready.peer
         return tip_source
+
+    def _may_resume(self, download: Download, now: float) -> bool:
+        """Return whether to keep a part of a body that no peer offers now, as after a dropped connection."""
+        if download.assembly is None or not download.assembly.received_bytes:
+            return False
+        if now - download.asked >= self._limits.resume_seconds:
+            return False
+        tree = self._chain.tree
+        return tree.best_header.chainwork > tree.tip.chainwork
 
 
 def _assembly_of(ask: BodyRequest) -> BodyAssembly | None:

@@ -146,8 +146,8 @@ class HeaderSync:
         return [], False
 
     def _waited(self, state: SyncPeer) -> float:
-        """Return the seconds that a request for headers has waited while the peer answered earlier requests."""
-        return state.clock.waited(self._asked(state))
+        """Return the seconds that a request for headers gains from earlier requests and from a slow transfer."""
+        return state.clock.waited(self._asked(state)) + state.clock.extra_seconds()
 
     def _asked(self, state: SyncPeer) -> float:
         return (state.headers_deadline or 0.0) - self._limits.headers_timeout

@@ -10,11 +10,12 @@ statements never queue behind many images.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256
+from ..bounded_dict import put_bounded
 from ..wire.length_prefixed_files import split_objects
 from ..wire.limits import (
     FILE_PEERS_ASKED,
@@ -164,10 +165,10 @@ class _ImageRequest:
 class _PartialFile:
     """The part received so far of a file that is too large for one reply."""
 
-    place: Place
-    item: int
     name: bytes
     data: bytes
+    is_taken_over: bool = False
+    """Whether it was begun on another connection, so that a wrong hash need not be this peer's fault."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -189,6 +190,10 @@ class _FetchPeer:
         """Whether the peer's pending file request has timed out."""
         return self.request is not None and self.request.is_late
 
+    def own_seconds(self, asked: float, now: float) -> float:
+        """Return the age of a request, less the time that earlier requests or a slow line account for."""
+        return now - asked - self.clock.waited(asked) - self.clock.extra_seconds(MAX_FILE_CHUNK_BYTES)
+
 
 class FileFetch:
     """Decides which peer to ask for which missing image file, and verifies the files that arrive.
@@ -209,6 +214,8 @@ class FileFetch:
         self._limits = limits
         self._peers: dict[PeerId, _FetchPeer] = {}
         self._searches: dict[Place, _Search] = {}
+        self._interrupted: dict[bytes, tuple[PeerId, _PartialFile]] = {}
+        """The parts of files that no peer is sending now, by hash, each with the peer that sent it."""
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
         """Running totals of (files received, files still missing) for each block, by height.
@@ -240,6 +247,7 @@ class FileFetch:
             return []
         if state.request is not None:
             self._release(state.request)
+        self._set_aside(peer, state)
         for search in self._searches.values():
             search.held.pop(peer, None)
             search.questions.pop(peer, None)
@@ -324,27 +332,29 @@ class FileFetch:
         if unrequested:
             raise DecodeError("Files.files", expected="files that were asked for", got=unrequested[0].hex())
         if message.size:
-            return self._read_part(state, request, message, before)
+            return self._read_part(state, message, before)
         files = split_objects(message.data, max_objects=len(message.files), max_bytes=MAX_FILE_BYTES)
         if len(files) != len(message.files):
             raise DecodeError("Files.data", expected=f"{len(message.files)} files", got=len(files))
         return dict(_checked(name, data) for name, data in zip(message.files, files, strict=True))
 
     def _read_part(
-        self, state: _FetchPeer, request: _ImageRequest, message: Files, before: _PartialFile | None
+        self, state: _FetchPeer, message: Files, before: _PartialFile | None
     ) -> dict[bytes, bytes]:
         if len(message.files) != 1 or message.size > MAX_FILE_BYTES:
             got = f"{message.size} bytes, of {len(message.files)} files"
             raise DecodeError("Files", expected=f"one file of at most {MAX_FILE_BYTES} bytes", got=got)
         (name,) = message.files
-        begun = before.data if before is not None and before.name == name else b""
-        fitting = min(message.size - len(begun), MAX_FILE_CHUNK_BYTES)
+        begun = before if before is not None and before.name == name else _PartialFile(name, b"")
+        fitting = min(message.size - len(begun.data), MAX_FILE_CHUNK_BYTES)
         if len(message.data) != fitting:
             raise DecodeError("Files.data", expected=f"the next {fitting} bytes", got=len(message.data))
-        data = begun + message.data
+        data = begun.data + message.data
         if len(data) < message.size:
-            state.part = _PartialFile(request.place, request.files[name], name, data)
+            state.part = replace(begun, data=data)
             return {}
+        if begun.is_taken_over and sha256(data) != name:
+            return {}  # it is requested again from its first byte
         return dict((_checked(name, data),))
 
     def _update_holdings(
@@ -372,13 +382,13 @@ class FileFetch:
         """Expire timed-out requests, and ask other peers instead."""
         for search in self._searches.values():
             for peer, asked in list(search.questions.items()):
-                if now - asked - self._peers[peer].clock.waited(asked) >= self._limits.held_timeout:
+                if self._peers[peer].own_seconds(asked, now) >= self._limits.held_timeout:
                     del search.questions[peer]
         for peer, state in self._peers.items():
             request = state.request
             if request is None or request.is_late:
                 continue
-            if now - request.asked - state.clock.waited(request.asked) >= self._limits.files_timeout:
+            if state.own_seconds(request.asked, now) >= self._limits.files_timeout:
                 request.is_late = True
                 self._release(request)
                 for search in self._searches.values():
@@ -425,16 +435,30 @@ class FileFetch:
         )
 
     def _ask_peer(self, peer: PeerId, state: _FetchPeer, search: _Search, now: float) -> Sequence[Action]:
-        files, start, part = search.of(peer, state.next_request), 0, state.part
+        files, start = search.of(peer, state.next_request), 0
         if not files:
             return ()
-        if part is not None and part.place == search.wanted.place and search.is_free(peer, part.item):
-            files, start = {part.name: part.item}, len(part.data)
-        else:
-            state.part = None
+        self._set_aside(peer, state)
+        if (item := self._item_to_continue(peer, search)) is not None:
+            sender, part = self._interrupted.pop(search.missing[item])
+            state.part = part if sender == peer else replace(part, is_taken_over=True)
+            files, start = {part.name: item}, len(part.data)
         search.asked.update(files.values())
         state.request = _ImageRequest(place=search.wanted.place, files=files, asked=now)
         return (Send(peer, GetFiles(files=tuple(files), start=start)),)
+
+    def _set_aside(self, peer: PeerId, state: _FetchPeer) -> None:
+        """Keep the part of a file that a peer has sent, so that any peer can continue it."""
+        part, state.part = state.part, None
+        if part is not None:
+            put_bounded(self._interrupted, part.name, (peer, part), self._limits.requests, refresh=True)
+
+    def _item_to_continue(self, peer: PeerId, search: _Search) -> int | None:
+        """Return the key in `search.missing` of an interrupted file that the peer can be asked for."""
+        if not self._interrupted:
+            return None
+        begun = (item for item, name in search.missing.items() if name in self._interrupted)
+        return next((item for item in begun if search.is_free(peer, item)), None)
 
     def _finish(self) -> None:
         """End each search whose files have all arrived, or whose remaining files no peer offers."""

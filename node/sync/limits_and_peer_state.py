@@ -158,6 +158,8 @@ class SyncLimits:
     """Maximum number of block hashes remembered per peer, to avoid announcing blocks that the peer already has."""
     stalls_until_drop: int = 3
     """A peer is disconnected after this many of its requests have timed out without a complete block in between."""
+    resume_seconds: float = 600.0
+    """How long the received part of a body is kept while no peer offers the rest."""
 
     def body_seconds(self, size_bytes: int) -> float:
         """Return the time allowed for downloading a block body of this size."""

@@ -2,10 +2,15 @@
 
 A peer answers requests in order, so the time that a request spends waiting for its turn is not counted. If
 the peer skips a request and answers later ones, the skipped request gets no extra time. Requests for blocks,
-statements and image files share one `ReplyClock` per peer.
+statements and image files share one `ReplyClock` per peer. It also knows whether a slow transfer occupies the
+line, behind which every request has to wait.
 """
 
 from __future__ import annotations
+
+from collections.abc import Callable
+
+from ..wire.limits import LOWEST_BYTES_PER_SECOND, MAX_FRAME_BYTES
 
 
 class ReplyClock:
@@ -19,6 +24,12 @@ class ReplyClock:
         """Arrival time of the peer's latest reply."""
         self._asked = 0.0
         """Time at which the most recently answered request was sent."""
+        self.is_transferring: Callable[[], bool] = lambda: False
+        """Returns whether a slow transfer to or from the peer is making progress."""
+
+    def extra_seconds(self, reply_bytes: int = MAX_FRAME_BYTES) -> float:
+        """Return how much longer a request may wait now: during a slow transfer, what its largest reply needs."""
+        return reply_bytes / LOWEST_BYTES_PER_SECOND if self.is_transferring() else 0.0
 
     def on_answer(self, asked: float, now: float) -> None:
         """Record a reply to the request that was sent at time `asked`."""

@@ -359,7 +359,16 @@ class Relay:
         return actions + self._ask_all(now)
 
     def _is_late(self, state: _RelayPeer, group: _StatementRequest, now: float) -> bool:
-        return now - group.asked - state.clock.waited(group.asked) >= self._limits.request_timeout
+        overdue = now - group.asked - state.clock.waited(group.asked) - self._limits.request_timeout
+        if overdue < 0:
+            return False
+        return overdue >= state.clock.extra_seconds() or self._has_other_source(state, group)
+
+    def _has_other_source(self, state: _RelayPeer, group: _StatementRequest) -> bool:
+        """Return whether a peer whose line is free has announced any of the requested statements too."""
+        others = (item for item in self._peers.values() if item is not state)
+        free = (item for item in others if not item.clock.is_transferring())
+        return any(leaf in item.spare or leaf in item.offers for item in free for leaf in group.leaves)
 
     def holders(self, leaf: bytes) -> int:
         """Count the peers that have the statement with Merkle leaf hash `leaf`, or to which it was announced."""

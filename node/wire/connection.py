@@ -21,6 +21,7 @@ from typing import Final, Self
 import aiohttp
 from aiohttp import WSCloseCode, WSMsgType, web
 
+from ...media.system.tcp_progress import tcp_progress
 from .codec import disconnect_frame
 from .deadline import Deadline
 from .errors import ConnectionClosed, DisconnectReason, PeerFault, PeerTimeout, WireError
@@ -28,6 +29,7 @@ from .handshake import HandshakeResult
 from .limits import MAX_FRAME_BYTES, ConnectionLimits, Timeouts
 from .messages import Disconnect, HandshakeRole, Message, Ping, Pong
 from .session_rules import Session
+from .slow_transfer import SlowTransfer
 
 WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
 """An aiohttp WebSocket, on either the server or the client side."""
@@ -43,6 +45,9 @@ SURELY_WAITED_SECONDS: Final = 0.0002
 
 After a faster call, the connection yields to the event loop itself, so that a busy peer cannot starve them.
 """
+
+COUNTS_PER_TIMEOUT: Final = 30
+"""How often the socket's byte counters are read within the shortest timeout that they can extend."""
 
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
@@ -102,9 +107,11 @@ class PeerConnection:
         """
         self._idle_deadline = Deadline(timeouts.idle_seconds, self._on_silence)
         self._send_deadline = Deadline(timeouts.send_seconds, lambda: self._fail(self._slow_reader()))
+        self._transfer = SlowTransfer(timeouts.lowest_bytes_per_second, time.monotonic())
         self._tasks = [
             asyncio.create_task(self._write(), name="wire writer"),
             asyncio.create_task(self._keep_alive(), name="wire ping"),
+            asyncio.create_task(self._extend_timeouts(), name="wire progress"),
         ]
         for task in self._tasks:
             task.add_done_callback(self._on_task_done)
@@ -123,6 +130,10 @@ class PeerConnection:
     def failure(self) -> WireError | None:
         """The error that ended the connection, or None while it is open."""
         return self._failure
+
+    def is_transferring(self) -> bool:
+        """Return whether a slow transfer occupies the line and makes progress, so that other messages must wait."""
+        return self._transfer.is_moving
 
     def ended_by(self, error: WireError) -> bool:
         """Return whether `error` is the one that ended this connection, and not a later or unrelated one."""
@@ -168,8 +179,7 @@ class PeerConnection:
         """Queue a message, waiting while the send queue is full or the rate limit for its type is reached.
 
         Raises:
-            PeerTimeout: the peer reads so slowly that the queue stayed full for too long (code
-                `slow-reader`).
+            PeerTimeout: the peer reads more slowly than the lowest rate (code `slow-reader`).
             WireError: the connection has ended.
             ValueError: the message exceeds its limits.
         """
@@ -179,8 +189,10 @@ class PeerConnection:
             await asyncio.sleep(delay)
             self._check_open()
         frame = self.session.outgoing(message, time.monotonic())
-        if self._is_full_for(frame):
-            await self._wait_for_space(frame)
+        while self._is_full_for(frame):  # the writer's deadline ends this wait
+            self._queue_changed.clear()
+            await self._queue_changed.wait()
+            self._check_open()
         self._put(frame)
 
     async def drained(self) -> None:
@@ -217,16 +229,6 @@ class PeerConnection:
     def _is_full_for(self, frame: bytes) -> bool:
         return self._queued_bytes > 0 and self._queued_bytes + len(frame) > self._limits.send_queue_bytes
 
-    async def _wait_for_space(self, frame: bytes) -> None:
-        try:
-            async with asyncio.timeout(self._timeouts.send_seconds):
-                while self._is_full_for(frame):
-                    self._queue_changed.clear()
-                    await self._queue_changed.wait()
-                    self._check_open()
-        except TimeoutError:
-            raise self._fail(self._slow_reader()) from None
-
     async def probe(self, seconds: float) -> None:
         """Test whether the peer is still there: ping it, and drop the connection if it sends nothing for `seconds`.
 
@@ -234,13 +236,13 @@ class PeerConnection:
         """
         try:
             if not self.session.awaits_pong:
-                self._waited_before_ping = self._waited_seconds
+                self._waited_before_ping = self._listened_seconds()
                 await self.send(Ping(nonce=secrets.randbits(64)))
         except WireError:
             return
         frames_before, before = self._received_frames, self._listened_seconds()
         while self._received_frames == frames_before and self._failure is None:
-            if self._listened_seconds() - before >= seconds:
+            if self._listened_seconds() - before >= seconds and not self.is_transferring():
                 text = f"the peer opened another connection and was silent on this one for {seconds:g} s"
                 self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                 return
@@ -284,6 +286,7 @@ class PeerConnection:
             self._last_wait_seconds = time.monotonic() - waiting_since
             self._waited_seconds += self._last_wait_seconds
             self._received_frames += 1
+            self._transfer.on_frame()
         finally:
             self._idle_deadline.end()
             self._listens_since = None
@@ -360,11 +363,23 @@ class PeerConnection:
                     self._fail(PeerTimeout(DisconnectReason.PING_TIMEOUT, text))
                     return
                 continue
-            self._waited_before_ping = self._waited_seconds
+            self._waited_before_ping = self._listened_seconds()
             try:
                 await self.send(Ping(nonce=secrets.randbits(64)))
             except WireError:
                 return
+
+    async def _extend_timeouts(self) -> None:
+        """Give a slow transfer the time that its bytes have earned."""
+        timeouts = self._timeouts
+        shortest = min(timeouts.idle_seconds, timeouts.send_seconds, timeouts.pong_seconds)
+        while (counters := tcp_progress(self._socket)) is not None:
+            received, sent = self._transfer.count(counters, time.monotonic())
+            earned = received + sent
+            self._send_deadline.extend(sent)
+            self._idle_deadline.extend(earned)
+            self._waited_before_ping = min(self._waited_before_ping + earned, self._listened_seconds())
+            await asyncio.sleep(max(shortest / COUNTS_PER_TIMEOUT, PROBE_POLL_SECONDS))
 
     def _on_task_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
@@ -406,8 +421,9 @@ class PeerConnection:
         return (self._failure or failure).again()
 
     async def _shut_down(self, *, in_order: bool) -> None:
-        writer, pinger = self._tasks
-        pinger.cancel()
+        writer, *timers = self._tasks
+        for timer in timers:
+            timer.cancel()
         try:
             async with asyncio.timeout(self._timeouts.close_seconds):
                 if in_order:

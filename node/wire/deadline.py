@@ -34,6 +34,11 @@ class Deadline:
         if self._timer is None:
             self._timer = self._loop.call_at(self._due, self._on_timer)
 
+    def extend(self, seconds: float) -> None:
+        """Add time to a running countdown, up to its full length."""
+        if self._due is not None:
+            self._due = min(self._due + seconds, self._loop.time() + self._seconds)
+
     def end(self) -> None:
         """Stop the countdown. The asyncio timer behind it is not cancelled, so that the next `begin` can reuse it."""
         self._due = None

@@ -53,6 +53,7 @@ FILE_PEERS_ASKED: Final = 8
 MAX_FILE_REQUESTS: Final = 4
 FILE_BURST_BYTES: Final = 256 << 20
 FILE_BYTES_PER_SECOND: Final = 1 << 20
+LOWEST_BYTES_PER_SECOND: Final = 4 << 10
 
 MAX_PENDING_PER_SOURCE: Final = 16
 MAX_MANUAL_PEERS: Final = 256
@@ -98,7 +99,10 @@ MAX_HTTP_HEADERS: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timeouts:
-    """The timeouts of a peer connection, in seconds."""
+    """The timeouts of a peer connection, in seconds.
+
+    Those for a pong, for silence and for sending measure stalls: the bytes of a slow transfer extend them.
+    """
 
     connect_seconds: float = 10.0
     """Time allowed for the TCP connection, TLS and the WebSocket upgrade together, when dialling a peer."""
@@ -115,9 +119,11 @@ class Timeouts:
     idle_seconds: float = 90.0
     """Longest time that a peer may send nothing while this node is reading."""
     send_seconds: float = 60.0
-    """Time allowed for sending one frame, or for space to become free in the send queue."""
+    """Longest time that a peer may read nothing of a frame."""
     close_seconds: float = 2.0
     """Time allowed for flushing the send queue and closing the WebSocket."""
+    lowest_bytes_per_second: float = LOWEST_BYTES_PER_SECOND
+    """A transfer that keeps this rate does not time out."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -235,7 +241,8 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _policy("ping-interval", _TIMEOUTS.ping_interval_seconds, "seconds", "between two pings"),
     _policy("pong", _TIMEOUTS.pong_seconds, "seconds", "for an otherwise active peer to answer a ping"),
     _policy("idle", _TIMEOUTS.idle_seconds, "seconds", "longest silence of a peer"),
-    _policy("send", _TIMEOUTS.send_seconds, "seconds", "for sending one frame"),
+    _policy("send", _TIMEOUTS.send_seconds, "seconds", "longest time that a peer reads nothing"),
+    _policy("lowest-rate", LOWEST_BYTES_PER_SECOND, "bytes/s", "at which a frame does not time out"),
     _policy("close", _TIMEOUTS.close_seconds, "seconds", "for closing a connection cleanly"),
     _policy("http-body", MAX_HTTP_BODY_BYTES, "bytes", "body of one API request"),
     _policy("http-line", MAX_HTTP_LINE_BYTES, "bytes", "request line on either port"),

@@ -25,6 +25,7 @@ from facechain.node.wire.errors import (
 from facechain.node.wire.limits import MAX_FRAME_BYTES, MAX_STATEMENT_BYTES, ConnectionLimits
 from facechain.node.wire.messages import (
     BY_TYPE,
+    AnnounceBlock,
     Disconnect,
     GetStatements,
     HandshakeRole,
@@ -40,6 +41,7 @@ from facechain.node.wire.messages import (
 from facechain.node.wire.session_rules import Session
 from facechain.node.wire.transport import connect
 from support.deadline import eventually
+from support.slow_line import SlowLine
 from support.wire import QUICK, Failures, listening, local_node, raw_peer
 
 SECONDS = 60.0
@@ -478,3 +480,27 @@ async def test_no_connection_is_proven_to_a_node_that_is_avoided(tmp_path: Path)
         refused = await next_of(failures.refused)
         assert (refused.reason, refused.misbehaviour) == (DisconnectReason.DUPLICATE_CONNECTION, False)
         assert not served.is_set()
+
+
+@pytest.mark.parametrize("lowest_rate, arrives", [(4e3, True), (4e6, False)])
+async def test_a_frame_may_outlast_every_timeout_only_at_the_lowest_rate(tmp_path, lowest_rate, arrives):
+    timeouts = dataclasses.replace(
+        QUICK,
+        ping_interval_seconds=0.2,
+        pong_seconds=2.0,
+        idle_seconds=2.0,
+        send_seconds=2.0,
+        lowest_bytes_per_second=lowest_rate,
+    )
+    large = AnnounceBlock(sealed_header=bytes(224), byte_count=1, leaves=(bytes(32),) * 30_000)
+
+    async def send_two(connection):
+        await connection.send(large)
+        await connection.send(large)
+        await connection.receive()
+
+    async with listening(tmp_path, send_two, timeouts=timeouts) as listener:
+        with SlowLine(listener.port, bytes_per_second=350_000) as line:
+            async with await connect("127.0.0.1", line.port, local=local_node(2), timeouts=timeouts) as peer:
+                with contextlib.nullcontext() if arrives else pytest.raises(WireError):
+                    assert [await peer.receive(), await peer.receive()] == [large, large]

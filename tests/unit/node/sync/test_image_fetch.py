@@ -248,3 +248,30 @@ def test_a_block_is_finished_with_the_last_of_its_lists():
     fetch.want(lists[2], 0.0)
     fetch.on_held_files(FIRST, replace(holds(), start=4), 0.0)
     assert [item.left for item in fetch.finished] == [2], "what was dropped does not count"
+
+
+@pytest.mark.parametrize("first_byte", [b"\0", b"!"], ids=["honest", "forged"])
+def test_another_connection_continues_a_file_and_is_not_blamed_for_its_start(first_byte):
+    large = bytes(MAX_FILE_CHUNK_BYTES * 2 + 5)
+    files, fetch = {sha256(large): large}, make(FIRST)
+    fetch.want(wanted(files), 0.0)
+    asked = question(fetch.on_held_files(FIRST, holds(0), 0.0), FIRST)
+    fetch.on_files(FIRST, cut_files(asked, lambda _: first_byte + large[1:]), 0.0)
+    fetch.on_kept(FIRST, 0.0)
+    fetch.on_disconnected(FIRST, 0.0)
+    fetch.on_connected(SECOND)
+    fetch.want(wanted(files), 0.0)
+    actions = fetch.on_held_files(SECOND, holds(0), 0.0)
+    assert question(actions, SECOND).start == MAX_FILE_CHUNK_BYTES
+    assert run(fetch, {SECOND: files}, actions) == files
+
+
+def test_a_slow_transfer_extends_a_request_by_the_time_of_one_reply():
+    fetch = make(FIRST)
+    fetch._peers[FIRST].clock.is_transferring = lambda: True
+    fetch.want(wanted(make_files(1)), 0.0)
+    fetch.on_held_files(FIRST, holds(0), 0.0)
+    fetch.on_tick(LIMITS.files_timeout + 63.0)
+    assert fetch.searches
+    fetch.on_tick(LIMITS.files_timeout + 64.0)
+    assert not fetch.searches

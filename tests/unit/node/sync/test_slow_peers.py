@@ -8,10 +8,11 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
+from facechain.node.sync.actions import Send
 from facechain.node.sync.statement_relay import RelayLimits
 from facechain.node.sync.synchronizer import DEFAULT_LIMITS, SyncLimits
-from facechain.node.wire.messages import GetBody, Message
-from support.catch_up import CatchUp
+from facechain.node.wire.messages import GetBody, GetStatements, Message
+from support.catch_up import US, CatchUp
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 
 GENESIS = make_genesis()
@@ -115,3 +116,56 @@ def test_a_body_that_is_left_out_gains_no_time_from_the_answers_for_others() -> 
     assert owed[blocks[0].hash] is first
     node.run(2.0)
     assert owed[blocks[0].hash] is not first, "it is asked for again"
+
+
+def on_a_slow_line(node, peer=1):
+    node.sync.clocks[peer].is_transferring = lambda: True
+    return node
+
+
+@pytest.mark.parametrize("is_arriving", [True, False])
+def test_replies_may_take_minutes_only_while_their_bytes_arrive(monkeypatch, is_arriving):
+    monkeypatch.setattr("facechain.node.sync.header_sync.MAX_HEADERS", 2)
+    waiting = [ChainBuilder(GENESIS).statement(SUBMITTER, Cancel(note="waits"))]
+    node = CatchUp(GENESIS, busy(3, 12), [(200.0, 200.0)], waiting=waiting)
+    node.sync.clocks[1].is_transferring = lambda: is_arriving
+    node.run(ALL_DAY)
+    assert (node.is_done, not node.ended) == (is_arriving, is_arriving)
+
+
+def test_an_endless_transfer_does_not_excuse_a_peer_for_ever():
+    node = on_a_slow_line(CatchUp(GENESIS, busy(3, 12), [PROMPT]))
+    node.peers[1].is_answered = lambda question: not isinstance(question, GetBody)
+    node.run(3_600.0)
+    assert list(node.ended) == [1]
+
+
+def test_a_slow_transfer_holds_back_no_block_that_another_peer_has():
+    node = on_a_slow_line(CatchUp(GENESIS, busy(3, 12), [(500.0, 500.0), PROMPT]))
+    node.run(DEFAULT_LIMITS.body_timeout + 5.0)
+    assert node.is_done
+    assert not node.ended
+
+
+def test_a_slow_transfer_holds_back_no_statement_that_another_peer_has():
+    waiting = ChainBuilder(GENESIS).statement(SUBMITTER, Cancel(note="waits"))
+    node = on_a_slow_line(CatchUp(GENESIS, busy(3, 12), [SLOW, PROMPT], waiting=[waiting]))
+    assert node.relay.on_tick(RelayLimits().request_timeout) == [
+        Send(2, GetStatements(leaves=(waiting.leaf,)))
+    ]
+
+
+@pytest.mark.parametrize("away_seconds, continues", [(60.0, True), (700.0, False)])
+def test_a_body_continues_after_a_dropped_connection(monkeypatch, away_seconds, continues):
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
+    node = CatchUp(GENESIS, busy(3, 12)[:1], [(1.0, 1.0)])
+    node.run(3.0)
+    theirs = node.peers[1]
+    node.take(node.sync.on_disconnected(1, node.now))
+    theirs.questions.clear()
+    node.now += away_seconds
+    node.take([*node.sync.on_tick(node.now), *node.sync.on_connected(1, node.now)])
+    node.deliver(1, [Send(US, theirs.sync.status())])
+    assert (theirs.questions[-1].start > 0) == continues
+    node.run(ALL_DAY)
+    assert node.is_done

@@ -195,6 +195,7 @@ USED: dict[str, Callable[[], float]] = {
     "pong": lambda: TIMEOUTS.pong_seconds,
     "idle": lambda: TIMEOUTS.idle_seconds,
     "send": lambda: TIMEOUTS.send_seconds,
+    "lowest-rate": lambda: TIMEOUTS.lowest_bytes_per_second,
     "close": lambda: TIMEOUTS.close_seconds,
 }
 """How each row about messages, connections and addresses is found where it is used."""

@@ -1,0 +1,44 @@
+"""Asks the kernel how many bytes a TCP connection has carried.
+
+A program sees only whole messages, and buffers hide megabytes of what it sends. The kernel's counters show
+whether a slow transfer still moves.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import sys
+from dataclasses import dataclass
+from typing import Final
+
+_LINUX: Final = struct.Struct("=120xQQ8xI")
+"""`tcpi_bytes_acked`, `tcpi_bytes_received` and `tcpi_notsent_bytes` of `struct tcp_info`, from Linux 4.6 on."""
+_MACOS: Final = struct.Struct("=32xI28xQ16xQ")
+"""`tcpi_snd_sbbytes`, `tcpi_txbytes` and `tcpi_rxbytes` of `struct tcp_connection_info`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TcpProgress:
+    """What a connection has carried since it was opened."""
+
+    sent_bytes: int
+    received_bytes: int
+    unsent_bytes: int
+    """Written by the program, and still waiting in the kernel."""
+
+
+def tcp_progress(connection: socket.socket) -> TcpProgress | None:
+    """Return the connection's counters, or None if it is closed or the system has none."""
+    try:
+        if sys.platform == "linux":
+            info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LINUX.size)
+            sent, received, unsent = _LINUX.unpack(info)
+            return TcpProgress(sent_bytes=sent, received_bytes=received, unsent_bytes=unsent)
+        if sys.platform == "darwin":
+            info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_CONNECTION_INFO, _MACOS.size)
+            unsent, sent, received = _MACOS.unpack(info)
+            return TcpProgress(sent_bytes=sent, received_bytes=received, unsent_bytes=unsent)
+    except (AttributeError, OSError, struct.error):
+        pass
+    return None

@@ -1,0 +1,52 @@
+"""Tells a slow line from a silent peer.
+
+One frame can take minutes on a slow line, and everything else waits behind it. So the bytes of such a transfer
+earn time, one second for as many as the lowest rate demands. A peer that trickles earns less time than it uses.
+Whole frames that arrive promptly earn nothing, so a peer cannot put off an answer by sending other messages.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ...media.system.tcp_progress import TcpProgress
+
+PAUSE_SECONDS_MAX: Final = 20.0
+"""The most time that a transfer can earn in advance, and so the longest pause in one."""
+
+
+class SlowTransfer:
+    """Follows the byte counters of one connection. Times are monotonic seconds."""
+
+    def __init__(self, lowest_bytes_per_second: float, now: float) -> None:
+        self._counters: TcpProgress | None = None
+        self._rate = lowest_bytes_per_second
+        self._counted_at = now
+        self._has_new_frame = False
+        self._arriving_seconds = self._leaving_seconds = 0.0
+
+    @property
+    def is_moving(self) -> bool:
+        """Whether a frame is arriving, or a backlog is leaving, at the lowest rate or faster."""
+        return self._arriving_seconds > 0 or self._leaving_seconds > 0
+
+    def on_frame(self) -> None:
+        """Record that a whole frame has arrived."""
+        self._has_new_frame, self._arriving_seconds = True, 0.0
+
+    def count(self, counters: TcpProgress, now: float) -> tuple[float, float]:
+        """Return the seconds that received bytes and sent bytes have earned since the last call."""
+        before, passed = self._counters or counters, now - self._counted_at
+        received = sent = 0.0
+        if not self._has_new_frame:
+            received = (counters.received_bytes - before.received_bytes) / self._rate
+        if before.unsent_bytes:
+            sent = (counters.sent_bytes - before.sent_bytes) / self._rate
+        self._arriving_seconds = _bounded(self._arriving_seconds + received - passed)
+        self._leaving_seconds = _bounded(self._leaving_seconds + sent - passed)
+        self._counters, self._counted_at, self._has_new_frame = counters, now, False
+        return received, sent
+
+
+def _bounded(seconds: float) -> float:
+    return min(max(seconds, 0.0), PAUSE_SECONDS_MAX)
