@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self
+from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
 from ..errors import FileRejected
 from ..files.listed_paths import PATH_BYTES_MAX, why_unsafe
@@ -21,6 +21,8 @@ from .attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 
 if TYPE_CHECKING:
     from ...consensus.audit.batch_evidence import RegisteredBatch
+
+Place = TypeVar("Place", str, int)
 
 FORMAT: Final = "facechain-file-list-1"
 FILES_MAX: Final = 2**21
@@ -96,23 +98,29 @@ class FileList:
         Raises:
             FileRejected: the list is malformed, or its images are not exactly these.
         """
-        first, further = dict[bytes, str](), dict[bytes, list[str]]()
-        for file in self:
-            if file.is_image and first.setdefault(file.digest, file.path) != file.path:
-                further.setdefault(file.digest, []).append(file.path)
-        for copies in further.values():
-            copies.reverse()
-        try:
-            paths = [first.pop(digest, "") or further[digest].pop() for digest in file_hashes]
-        except LookupError:
-            raise FileRejected("the file list leaves out an image of the batch") from None
-        if first or any(further.values()):
-            raise FileRejected("the file list has an image that the batch does not register")
-        return paths
+        return in_record_order(((file.digest, file.path) for file in self if file.is_image), file_hashes)
 
     def paths_in(self, batch: RegisteredBatch) -> list[str]:
         """Return the `image_paths` of a whole batch, in the order of `batch.images()`."""
         return self.image_paths(digest for part in batch.parts for digest in part.records.file_hashes())
+
+
+def in_record_order(images: Iterable[tuple[bytes, Place]], file_hashes: Iterable[bytes]) -> list[Place]:
+    """Do what `FileList.image_paths` does, given each listed image's hash and its path or the offset of its line."""
+    first: dict[bytes, Place] = {}
+    further: dict[bytes, list[Place]] = {}
+    for digest, place in images:
+        if first.setdefault(digest, place) != place:
+            further.setdefault(digest, []).append(place)
+    for copies in further.values():
+        copies.reverse()
+    try:
+        places = [first.pop(digest) if digest in first else further[digest].pop() for digest in file_hashes]
+    except LookupError:
+        raise FileRejected("the file list leaves out an image of the batch") from None
+    if first or any(further.values()):
+        raise FileRejected("the file list has an image that the batch does not register")
+    return places
 
 
 def encode_list(files: Iterable[ListedFile]) -> bytes:

@@ -11,16 +11,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from ...consensus.enums_and_permissions import Role
 from ...consensus.payloads import Stage
-from ...consensus.state import StateView
 from ...consensus.statement import BatchHeader, Statement
 from ...consensus.withhold_or_erase_requests import FileState, Publication
 from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
-from ..index.chain_index import ChainReader, RecordPlace
-from ..proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
-from ..proofs.key_successors import with_successors
-from ..proofs.related_statements import RelatedStatements
+from ..index.chain_index import ChainReader
+from ..proofs.file_serving_status import BatchChoice, FileStates, FileStatus
 from .attached_files import AttachedFiles
 from .label_status import is_any_withdrawn, why_not_kept
 
@@ -77,26 +73,13 @@ class AttachingBatch:
         return None
 
 
-def withholds_image(chain: ChainReader, batch: bytes, digest: bytes, status: FileStatus | None) -> bool:
-    """Return whether a batch must not have an image as an attachment, given the `status` of that file.
+def withholds_image(status: FileStatus | None) -> bool:
+    """Return whether a node must neither take nor serve an image as an attachment, given the `status` of that file.
 
-    A list makes its hashes public. So another key's later registration has no say, unless an administrator erases it.
+    This is the rule for images: the key that registers a file first decides. Attaching a file earlier gives no say,
+    because anybody could then keep an image on a node by attaching it before its author registers it.
     """
-    if status is None or status.state is FileState.PUBLISHED:
-        return False
-    place = chain.place_of(batch)
-    if place is None or status.author in with_successors(chain, chain.header_at(place)[1].author):
-        return True
-    return any(
-        claim.place.height <= place.height or _is_erased_by_administrator(chain, claim)
-        for claim in chain.claims_of_file(digest, limit=CLAIMS_MAX)
-    )
-
-
-def _is_erased_by_administrator(chain: ChainReader, claim: RecordPlace) -> bool:
-    requests = RelatedStatements(chain).erasures(chain.header_at(claim.place)[0], claim.record)
-    state = StateView(chain.reader)
-    return any(state.role(Role.ADMIN, request.author).holds_at(place.height) for place, request in requests)
+    return status is not None and status.state is not FileState.PUBLISHED
 
 
 def are_attachments_erased(chain: ChainReader, parts: Sequence[bytes]) -> bool:

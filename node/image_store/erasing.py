@@ -19,7 +19,7 @@ from ..chain.chain_writer import ChainRunner
 from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader
 from ..proofs.file_serving_status import FileStates
-from .attachment_status import DueDeletion, withholds_image
+from .attachment_status import DueDeletion
 from .block_images import batch_files
 from .combined_store import ImageFolders
 from .label_status import batches_with, parts_of
@@ -97,17 +97,10 @@ class Eraser:
                 parts = parts_of(chain, self._groups, batch)
                 due = None if affected.isdisjoint(parts) else DueDeletion.read(chain, parts)
             deleted += 0 if due is None else due.carry_out(attached)
-            deleted += self._erase_attached(batch, gone)
+            if copies := attached.images_among(batch, gone):
+                deleted += attached.remove_files(batch, copies)
         if deleted:
             _log.info("deleted %d erased files and references", deleted)
-
-    def _erase_attached(self, batch: bytes, erased: set[bytes]) -> int:
-        attached, due = self._folders.uploaded.attached, []
-        for digest in attached.images_among(batch, erased):
-            with self._chain.snapshot() as chain:
-                if withholds_image(chain, batch, digest, self._states.status(chain, digest)):
-                    due.append(digest)
-        return attached.remove_files(batch, due) if due else 0
 
 
 def _files_of(chain: ChainReader, request: Erasure) -> list[bytes] | None:

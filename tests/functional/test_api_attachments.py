@@ -156,15 +156,19 @@ async def test_stranger_can_neither_erase_a_table_nor_take_a_withdrawn_one(tmp_p
             )
 
 
-async def test_later_registration_of_a_mask_counts_only_if_an_administrator_erases_it(tmp_path):
-    authors, masks = Authors(), PICTURES[1:3]
+async def test_later_registration_of_a_mask_decides_for_every_batch_that_attaches_it(tmp_path):
+    authors, masks = Authors(), PICTURES[1:5]
+    files = [mask.data for mask in masks]
     async with live_node(tmp_path, authors.genesis) as node:
-        batch = await register(node, authors, SUBMITTER, PICTURES[:1], *(mask.data for mask in masks))
-        assert [await put(node, batch, mask.data) for mask in masks] == [200, 200]
-        await authors.mine(node, claim := authors.batch(STRANGER, masks))
+        first = await register(node, authors, SUBMITTER, PICTURES[:1], *files)
+        assert [await put(node, first, data) for data in files] == [200] * 4
+        await authors.mine(node, claim := authors.batch(STRANGER, masks[:3]))
+        await authors.mine(node, *authors.unpublished(STRANGER, masks[3:]))
         await authors.mine(node, authors.erasure(STRANGER, claim, 0), authors.erasure(ADMIN, claim, 1))
-        await node.until(lambda: not on_disk(tmp_path, masks[1]))
-        assert [await get(node, batch, mask.data) for mask in masks] == [200, 404]
+        await node.until(lambda: not any(on_disk(tmp_path, mask) for mask in masks[:2]))
+        for batch in (first, await register(node, authors, SUBMITTER, PICTURES[5:], *files)):
+            assert [await put(node, batch, data) for data in files] == [403, 403, 200, 403]
+            assert [await get(node, batch, data) for data in files] == [404, 404, 200, 404]
 
 
 def test_failed_sync_discards_the_unsynced_images_too(tmp_path, monkeypatch):

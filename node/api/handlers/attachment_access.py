@@ -115,9 +115,7 @@ class AttachmentAccess:
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
             status = UploadPolicy(snapshot, waiting).status
-            closed = {
-                item for item in images if withholds_image(snapshot.chain, self.batch.id, item, status(item))
-            }
+            closed = {item for item in images if withholds_image(status(item))}
             return closed.union(filter(self.objects.hides, images))
 
         return await self.context.reader.view(decide)

@@ -37,7 +37,8 @@ from ..base.image_file_storage import ImageFileStore
 from ..views.batch_parts import linked_parts
 from ..views.batch_proof import BatchProof, has_statements_after
 from ..views.batch_summary import BatchSummary, SummaryReader
-from .folder_archive import FolderArchive
+from ..views.served_folder import served_folder
+from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext
 
 PORTRAITS_PER_STEP: Final = 4
@@ -61,6 +62,7 @@ class Refusal(StrEnum):
     HIDDEN = "hidden"
     LACKS_FILES = "object-not-available"
     TOO_MANY = "too-many-portraits"
+    TOO_LARGE = ZIP_TOO_LARGE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,15 +84,19 @@ class BatchContents:
 
     def table(self) -> Iterator[bytes]:
         """Yield the lines of the table. This blocks."""
+        if self.folder is None:
+            yield from self._numbered_rows()
+        else:
+            yield from (encode_row({FILE_NAME: path}) for path in self.folder.paths_of(self._images()))
+        yield END_OF_IMAGES
+
+    def _numbered_rows(self) -> Iterator[bytes]:
         writer = FolderWriter(self.batch, None, self._labels())
         for image in self._images():
-            if self.folder is not None:
-                yield encode_row({FILE_NAME: self.folder.path_of(image)})
-            elif image.record.file_hash in self.lacking:
+            if image.record.file_hash in self.lacking:
                 yield writer.add_image(image, f"{image.stem}.png")
             else:
                 yield writer.add_image(image, image_file_name(image.stem, self._stored(image, HEAD_BYTES)))
-        yield END_OF_IMAGES
 
     def archive(self, link: str) -> Iterator[bytes]:
         """Yield the zip. This blocks, and raises `ApiProblem` if an image cannot be had."""
@@ -98,8 +104,12 @@ class BatchContents:
             yield from self._numbered_archive(link)
             return
         archive = ZipStream(self.batch.provenance.block_time_ms)
-        files = ((image, self._stored(image)) for image in self._images())
-        yield from self.folder.entries(archive, files, proof=self.proof, link=link)
+        yield from self.folder.entries(
+            archive,
+            lambda image: self._stored(image) if self._is_sent(image) else None,
+            proof=self.proof,
+            link=link,
+        )
         yield END_OF_IMAGES
         yield from archive.finish()
 
@@ -153,8 +163,10 @@ class BatchContents:
         return None
 
     def _images(self) -> Iterator[BatchMember]:
-        remaining = (image for image in self.batch.images() if not (image.is_withdrawn or image.is_erased))
-        return (image for image in remaining if image.record.file_hash not in self.left_out)
+        return filter(self._is_sent, self.batch.images())
+
+    def _is_sent(self, image: BatchMember) -> bool:
+        return not (image.is_withdrawn or image.is_erased or image.record.file_hash in self.left_out)
 
     def _files(self) -> Iterator[tuple[BatchMember, bytes]]:
         runs = groupby(self._images(), key=lambda image: (image.part, image.record.file_hash in self.lacking))
@@ -191,8 +203,8 @@ class BatchContents:
                 yield image, data
 
 
-async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
-    """Find out what the download of a batch holds.
+async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool = True) -> BatchContents:
+    """Find out what a batch's zip holds or, without `is_zip`, its table.
 
     Raises:
         ApiProblem: 404 or 410, if the batch is not published, is withdrawn or hidden, or files are missing.
@@ -203,9 +215,13 @@ async def batch_contents(context: ApiContext, batch_id: bytes) -> BatchContents:
     found = await context.reader.transfer(
         lambda: _find_files(context, proof, withheld, has_labels=has_labels, tip=tip)
     )
-    folder = await context.reader.view(
-        lambda snapshot: FolderArchive.read(snapshot, found.objects, found.batch)
-    )
+    parts = [part.id for part in found.batch.parts]
+    served = await context.reader.view(lambda snapshot: served_folder(snapshot, found.objects, parts))
+    if served is None:
+        return found
+    folder = await context.reader.transfer(lambda: FolderArchive.read(served, found.batch, is_zip=is_zip))
+    if folder is not None and is_zip:
+        folder = await context.reader.view(folder.with_attachments)
     return replace(found, folder=folder)
 
 

@@ -70,7 +70,7 @@ async def get_batch_table(request: web.Request) -> web.StreamResponse:
     context, batch = context_of(request), path_hash(request, "id")
     try:
         with _running(context, METADATA_FILE):
-            contents = await batch_contents(context, batch)
+            contents = await batch_contents(context, batch, is_zip=False)
             return await _send(request, contents.table(), METADATA_FILE, "application/jsonl", contents)
     except ApiProblem as problem:
         return _to_page(request, batch, problem)

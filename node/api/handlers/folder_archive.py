@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Self
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Final, Self
 
 from ....media.dataset.attachments import pieces_of
 from ....media.dataset.fetched_texts import listed_registration
@@ -18,69 +17,87 @@ from ..base.error_responses import ApiProblem
 from ..views.served_folder import ServedFolder, is_withheld, served_folder
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from ....media.dataset.zip_stream import ZipStream
     from ...image_store.attached_files import AttachedFiles
     from ..base.chain_snapshot import ChainSnapshot
-    from ..base.image_file_storage import ImageFileStore
+
+ZIP_TOO_LARGE: Final = "zip-too-large"
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FolderArchive:
     """The paths and attachments of one download. The methods block."""
 
     batch: RegisteredBatch
     folder: ServedFolder
-    withheld: frozenset[bytes]
-    """The attachments that this node does not hand out."""
+    withheld: frozenset[bytes] | None = None
+    """The attachments that this node does not hand out. None for a table, which has no attachments."""
 
     @classmethod
-    def read(cls, snapshot: ChainSnapshot, objects: ImageFileStore, batch: RegisteredBatch) -> Self | None:
-        """Return None if this node serves no list for the batch. Raise `ApiProblem` for a malformed one."""
-        folder = served_folder(snapshot, objects, [part.id for part in batch.parts])
-        if folder is None or not objects.files.attached.check(folder.batch, folder.recorded.digest):
+    def read(cls, folder: ServedFolder, batch: RegisteredBatch, *, is_zip: bool) -> Self | None:
+        """Return None if the list is damaged. Raise `ApiProblem` if it is invalid, or its zip would be too large."""
+        if not folder.objects.files.attached.check(folder.batch, folder.recorded.digest):
             return None
-        with _refusing_bad_list():
-            return cls(batch=batch, folder=folder, withheld=_withheld(snapshot, folder))
+        try:
+            folder.stored_list.image_offsets(batch)
+        except FileRejected as error:
+            raise _bad_list(error.message) from error
+        if is_zip and not folder.stored_list.overview().fits_in_zip:
+            text = "this folder has too many copies or long paths for a zip; use `facechain fetch`"
+            raise ApiProblem(403, ZIP_TOO_LARGE, text)
+        return cls(batch=batch, folder=folder)
 
-    @cached_property
-    def paths(self) -> dict[BatchPart, Sequence[str]]:
-        with _refusing_bad_list():
-            found = iter(self.folder.files.paths_in(self.batch))
-        return {part: [next(found) for _ in range(len(part.records))] for part in self.batch.parts}
+    def with_attachments(self, snapshot: ChainSnapshot) -> Self:
+        return replace(self, withheld=_withheld(snapshot, self.folder))
 
-    def path_of(self, image: BatchMember) -> str:
-        return self.paths[image.part][image.index]
+    def paths_of(self, images: Iterable[BatchMember]) -> Iterator[str]:
+        return (file.path for _, file in self.folder.stored_list.images(self.batch, images))
 
     def is_still_served(self, snapshot: ChainSnapshot, *, each_file: bool) -> bool:
         """Return whether the node would still send the list and, with `each_file`, the same attachments."""
         if served_folder(snapshot, self.folder.objects, [part.id for part in self.batch.parts]) is None:
             return False
-        return not each_file or _withheld(snapshot, self.folder) <= self.withheld
+        if not each_file or self.withheld is None:
+            return True
+        return _withheld(snapshot, self.folder) <= self.withheld
 
     def entries(
-        self, archive: ZipStream, images: Iterable[tuple[BatchMember, bytes]], *, proof: bytes, link: str
+        self,
+        archive: ZipStream,
+        read_image: Callable[[BatchMember], bytes | None],
+        *,
+        proof: bytes,
+        link: str,
     ) -> Iterator[bytes]:
-        """Yield the zip without its directory. If attachments are missing, raise `ApiProblem` before its first byte."""
-        wanted = (file for file in self.folder.files.attachments() if file.digest not in self.withheld)
+        """Yield the zip without its directory. `read_image` returns None for an image that is left out.
+
+        If attachments are missing, `ApiProblem` is raised before the first byte.
+        """
+        listed, withheld = self.folder.stored_list, self.withheld or frozenset()
+        wanted = (file for file in listed.attachments() if file.digest not in withheld)
         if lacking := sum(not self.folder.holds(file) for file in wanted):
             raise _unavailable(f"this node lacks {lacking:,} of the batch's attachments")
         stored = partial(checked_pieces, self.folder.objects.files.attached, self.folder.batch)
-        absent = {path for paths in self.paths.values() for path in paths}
-        for image, data in images:
-            absent.remove(path := self.path_of(image))
-            yield archive.add(path, data)
-        for file in self.folder.files.attachments():
+        absent = set[str]()
+        for image, file in listed.images(self.batch, self.batch.images()):
+            if (data := read_image(image)) is None:
+                absent.add(file.path)
+            elif len(data) != file.size_bytes:  # false sizes would get round the limit on copies
+                raise _bad_list(f"the file list has the wrong size for {file.path!a:.80}")
+            else:
+                yield archive.add(file.path, data)
+        for file in listed.attachments():
             if not file.size_bytes:
                 yield archive.add(file.path, b"")
-            elif file.digest in self.withheld:
+            elif file.digest in withheld:
                 absent.add(file.path)
             else:
                 yield from archive.add_pieces(file.path, partial(stored, file.digest))
         yield from archive.add_pieces(OWN_LIST, partial(stored, self.folder.recorded.digest))
         yield from archive.add_pieces(
             OWN_CHECKSUMS,
-            lambda: (file.checksum_line() for file in self.folder.files if file.path not in absent),
+            lambda: (file.checksum_line() for file in listed.files() if file.path not in absent),
         )
         yield archive.add(OWN_PROOF, proof)
         yield archive.add(OWN_REGISTRATION, encode_registration(listed_registration(self.batch, link)))
@@ -98,16 +115,12 @@ def checked_pieces(stored: AttachedFiles, batch: bytes, digest: bytes) -> Iterat
         raise _unavailable(f"the attachment {digest.hex()} is damaged on this node")
 
 
-@contextmanager
-def _refusing_bad_list() -> Iterator[None]:
-    try:
-        yield
-    except FileRejected as error:
-        raise ApiProblem(404, "bad-file-list", error.message) from error
+def _bad_list(text: str) -> ApiProblem:
+    return ApiProblem(404, "bad-file-list", text)
 
 
 def _withheld(snapshot: ChainSnapshot, folder: ServedFolder) -> frozenset[bytes]:
-    digests = (file.digest for file in folder.files.attachments())
+    digests = (file.digest for file in folder.stored_list.attachments())
     return frozenset(item for item in digests if is_withheld(snapshot, folder.objects, folder.batch, item))
 
 

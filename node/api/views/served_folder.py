@@ -1,47 +1,24 @@
-"""Decides which attached files this node hands out, and reads a batch's file list for routes, zips and pages.
+"""Decides which attached files this node hands out, and finds a batch's file list for routes, zips and pages.
 
 Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
 
-import threading
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
-from pathlib import Path
 from typing import Final
 
 from ....media.dataset.attachments import AttachmentKind, RecordedFile
-from ....media.dataset.file_list import FileList, FolderSummary, ListedFile, summarize
+from ....media.dataset.file_list import ListedFile
 from ....media.errors import FileRejected
-from ...image_store.attached_files import has_hash
 from ...image_store.attachment_status import AttachingBatch, withholds_image
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.image_file_storage import ImageFileStore
+from .stored_list import FolderOverview, StoredList
 
-SHOWN_FILES: Final = 200
 README_BYTES: Final = 2**16
-OVERVIEWS_KEPT: Final = 128
-INDEXES_KEPT: Final = 8
-"""The number of lists whose attachments stay in memory for uploads, with 40 bytes for each."""
-
-_README_NAMES: Final = frozenset(map(str.lower, ("README", "README.md", "README.rst", "README.txt")))
-_READING: Final = threading.Lock()
-"""Lets concurrent requests wait for one reading of a long list."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FolderOverview:
-    """What a page shows of a file list."""
-
-    summary: FolderSummary
-    first: tuple[ListedFile, ...]
-    attachments: tuple[ListedFile, ...]
-    """Like `first`, at most `SHOWN_FILES`."""
-    readme: ListedFile | None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,25 +30,21 @@ class ServedFolder:
     objects: ImageFileStore
 
     @property
-    def path(self) -> Path:
-        return self.objects.files.attached.path(self.batch, self.recorded.digest)
-
-    @property
-    def files(self) -> FileList:
-        return _list_at(self.path)
+    def stored_list(self) -> StoredList:
+        return StoredList(path=self.objects.files.attached.path(self.batch, self.recorded.digest))
 
     def overview(self) -> FolderOverview | None:
         """Return the list's totals and first lines, or None if it is malformed or damaged."""
-        with _READING, suppress(OSError):
-            return _overview(self.path)
+        with suppress(FileRejected, OSError):
+            return self.stored_list.overview()
         return None
 
     def unlisted(self, files: Sequence[RecordedFile]) -> list[RecordedFile]:
         """Return those files that are no attachments of the list. A malformed or missing list has none."""
-        index: Mapping[bytes, bytearray] = {}
-        with suppress(OSError):
-            index = _attachment_index(self.path)
-        return [file for file in files if file.packed() not in index.get(file.digest[:2], b"")]
+        with suppress(FileRejected, OSError):
+            attached = self.stored_list.attached()
+            return [file for file in files if file not in attached]
+        return list(files)
 
     def holds(self, file: ListedFile) -> bool:
         """Return whether this node has an attachment at its full length."""
@@ -132,7 +105,7 @@ def is_withheld(snapshot: ChainSnapshot, objects: ImageFileStore, batch: bytes, 
     """
     if objects.hides(digest):
         return True
-    if not withholds_image(snapshot.chain, batch, digest, snapshot.files.status(snapshot.chain, digest)):
+    if not withholds_image(snapshot.files.status(snapshot.chain, digest)):
         return False
     stored = objects.files.attached
     return stored.is_image(batch, digest) or not stored.has(batch, digest)
@@ -147,49 +120,3 @@ def _encoding_of(text: bytes) -> str:
         if error.end < README_BYTES:  # otherwise, the last character was only cut
             return "cp1252"
     return "utf-8-sig"
-
-
-def _list_at(path: Path) -> FileList:
-    return FileList(lambda: path.open("rb"))
-
-
-def _intact_list(path: Path) -> FileList:
-    """Raise OSError for a damaged list, so that no cache remembers what it says."""
-    if not has_hash(path, bytes.fromhex(path.name)):
-        raise OSError(f"{path} is missing or damaged")
-    return _list_at(path)
-
-
-@lru_cache(maxsize=OVERVIEWS_KEPT)
-def _overview(path: Path) -> FolderOverview | None:
-    first, attachments, readmes = list[ListedFile](), list[ListedFile](), list[ListedFile]()
-
-    def noted() -> Iterator[ListedFile]:
-        for file in _intact_list(path):
-            if len(first) < SHOWN_FILES:
-                first.append(file)
-            if not file.is_image and len(attachments) < SHOWN_FILES:
-                attachments.append(file)
-            if not file.is_image and file.path.lower() in _README_NAMES:
-                readmes.append(file)
-            yield file
-
-    try:
-        summary = summarize(noted())
-    except FileRejected:
-        return None
-    return FolderOverview(
-        summary=summary, first=tuple(first), attachments=tuple(attachments), readme=next(iter(readmes), None)
-    )
-
-
-@lru_cache(maxsize=INDEXES_KEPT)
-def _attachment_index(path: Path) -> Mapping[bytes, bytearray]:
-    """Return the packed hashes and sizes of a list's attachments, by the first two bytes of the hash."""
-    index: defaultdict[bytes, bytearray] = defaultdict(bytearray)
-    try:
-        for file in _intact_list(path).attachments():
-            index[file.digest[:2]] += file.content.packed()
-    except FileRejected:
-        return {}
-    return index

@@ -1,0 +1,208 @@
+"""Reads a file list on the node's disk, for uploads, pages, zips and tables.
+
+Checking a million lines takes seconds, so a list is checked once, and the results are kept in caches that are limited
+in bytes. The paths stay on disk: a download finds each by the offset of its line. Calls block.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from array import array
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from ....consensus.base.hashing import sha256
+from ....media.dataset.attachments import RecordedFile
+from ....media.dataset.file_list import FileList, FolderSummary, ListedFile, in_record_order, summarize
+from ....media.errors import FileRejected
+from ...image_store.attached_files import has_hash
+from ...sized_cache import SizedCache
+
+if TYPE_CHECKING:
+    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+SHOWN_FILES: Final = 200
+USUAL_COPIES: Final = 8
+"""A file may have this many paths before further ones count against `EXTRA_COPY_BYTES_MAX`."""
+EXTRA_COPY_BYTES_MAX: Final = 4 * 2**30
+"""A file is stored once. Without this limit, one upload under a million paths would give a zip of petabytes."""
+ZIP_PATH_BYTES_MAX: Final = 2**27
+"""Limits the paths of one zip together, because its directory stays in memory until its end."""
+
+_README_NAMES: Final = frozenset(map(str.lower, ("README", "README.md", "README.rst", "README.txt")))
+_BUCKETS: Final = 2**15
+_OBJECT_BYTES: Final = 256
+"""A generous estimate of the memory that Python needs around one bucket or line."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FolderOverview:
+    """What a page shows of a file list."""
+
+    summary: FolderSummary
+    first: tuple[ListedFile, ...]
+    attachments: tuple[ListedFile, ...]
+    """Like `first`, at most `SHOWN_FILES`."""
+    readme: ListedFile | None
+    fits_in_zip: bool
+
+    @property
+    def memory_bytes(self) -> int:
+        return sum(sys.getsizeof(file.path) + _OBJECT_BYTES for file in (*self.first, *self.attachments))
+
+
+class PackedFiles:
+    """A set of hashes with sizes, in a third of the memory that a `set` needs."""
+
+    def __init__(self) -> None:
+        # Python's hash has a random key, so no author can put all files into one bucket.
+        self._buckets: defaultdict[int, bytes] = defaultdict(bytes)
+
+    def add(self, file: RecordedFile) -> bool:
+        """Add a file, or return False if it was already added `USUAL_COPIES` times."""
+        packed = file.packed()
+        bucket = hash(packed) % _BUCKETS
+        if self._buckets[bucket].count(packed) >= USUAL_COPIES:
+            return False
+        self._buckets[bucket] += packed
+        return True
+
+    def __contains__(self, file: RecordedFile) -> bool:
+        packed = file.packed()
+        return packed in self._buckets.get(hash(packed) % _BUCKETS, b"")
+
+    @property
+    def memory_bytes(self) -> int:
+        return sum(len(bucket) + _OBJECT_BYTES for bucket in self._buckets.values())
+
+
+# Each cache has room for the longest list. In place of a result, it keeps the reason why a list is invalid.
+_OVERVIEWS: Final = SizedCache[Path, FolderOverview | str](16 * 2**20)
+_ATTACHMENTS: Final = SizedCache[Path, PackedFiles | str](100 * 2**20)
+_OFFSETS: Final = SizedCache[tuple[Path, bytes], "array[int] | str"](24 * 2**20)
+_ENTRY_BYTES: Final = 2**13
+_READING: Final = threading.RLock()
+"""Only one list is indexed at a time, which limits the memory, and lets concurrent requests share the work."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredList:
+    """A list whose file name is its hash. Methods raise FileRejected if it is invalid, and OSError if it is damaged."""
+
+    path: Path
+
+    def overview(self) -> FolderOverview:
+        return _cached(_OVERVIEWS, self.path, lambda: self._index()[0])
+
+    def attached(self) -> PackedFiles:
+        return _cached(_ATTACHMENTS, self.path, lambda: self._index()[1])
+
+    def files(self) -> Iterator[ListedFile]:
+        return (file for _, file in self._lines(b""))
+
+    def attachments(self) -> Iterator[ListedFile]:
+        if self.overview().summary.attachments:
+            yield from (file for _, file in self._lines(b"attachment"))
+
+    def images(
+        self, batch: RegisteredBatch, members: Iterable[BatchMember]
+    ) -> Iterator[tuple[BatchMember, ListedFile]]:
+        """Yield some images of a whole batch, each with its line."""
+        offsets, starts, count = self.image_offsets(batch), dict[bytes, int](), 0
+        for part in batch.parts:
+            starts[part.id], count = count, count + len(part.records)
+        with self.path.open("rb") as stream:
+            for member in members:
+                stream.seek(offsets[starts[member.part.id] + member.index])
+                yield member, _split(stream.readline())
+
+    def image_offsets(self, batch: RegisteredBatch) -> array[int]:
+        """Return where the line of each of a whole batch's images begins."""
+        key = self.path, sha256(b"".join(part.id for part in batch.parts))
+
+        def match() -> array[int]:
+            images = ((file.digest, offset) for offset, file in self._lines(b"image"))
+            hashes = (digest for part in batch.parts for digest in part.records.file_hashes())
+            # One image too many is enough to refuse the list.
+            offsets = array("I", in_record_order(islice(images, len(batch) + 1), hashes))
+            _OFFSETS.put(key, offsets, sys.getsizeof(offsets) + _ENTRY_BYTES)
+            return offsets
+
+        return _cached(_OFFSETS, key, match)
+
+    def _lines(self, kind: bytes) -> Iterator[tuple[int, ListedFile]]:
+        self.overview()  # checks the list, unless that was done
+        with self.path.open("rb") as stream:
+            offset = len(stream.readline())
+            for line in stream:
+                if line.startswith(kind):
+                    yield offset, _split(line)
+                offset += len(line)
+
+    def _index(self) -> tuple[FolderOverview, PackedFiles]:
+        if not has_hash(self.path, bytes.fromhex(self.path.name)):
+            raise OSError(f"{self.path} is missing or damaged")
+        overview, attached = _survey(FileList(lambda: self.path.open("rb")))
+        _OVERVIEWS.put(self.path, overview, overview.memory_bytes + _ENTRY_BYTES)
+        _ATTACHMENTS.put(self.path, attached, attached.memory_bytes + _ENTRY_BYTES)
+        return overview, attached
+
+
+def _cached(cache: SizedCache[K, V | str], key: K, fill: Callable[[], V]) -> V:
+    """Return a cached value, or else call `fill`, which computes and caches it."""
+    if (found := cache.get(key)) is None:
+        with _READING:
+            if (found := cache.get(key)) is None:
+                try:
+                    return fill()
+                except FileRejected as error:
+                    cache.put(key, error.message, _ENTRY_BYTES)
+                    raise
+    if isinstance(found, str):
+        raise FileRejected(found)
+    return found
+
+
+def _split(line: bytes) -> ListedFile:
+    """Read a line that was checked before."""
+    kind, digest, size, path = line[:-1].decode().split(" ", 3)
+    return ListedFile(path, bytes.fromhex(digest), int(size), kind == "image")
+
+
+def _survey(files: FileList) -> tuple[FolderOverview, PackedFiles]:
+    first, attachments, readmes = list[ListedFile](), list[ListedFile](), list[ListedFile]()
+    images, attached = PackedFiles(), PackedFiles()
+    extra_bytes = path_bytes = 0
+
+    def noted() -> Iterator[ListedFile]:
+        nonlocal extra_bytes, path_bytes
+        for file in files:
+            path_bytes += len(file.path.encode())
+            same_kind = images if file.is_image else attached
+            if not same_kind.add(file.content):
+                extra_bytes += file.size_bytes
+            if len(first) < SHOWN_FILES:
+                first.append(file)
+            if not file.is_image and len(attachments) < SHOWN_FILES:
+                attachments.append(file)
+            if not file.is_image and file.path.lower() in _README_NAMES:
+                readmes.append(file)
+            yield file
+
+    summary = summarize(noted())
+    overview = FolderOverview(
+        summary=summary,
+        first=tuple(first),
+        attachments=tuple(attachments),
+        readme=next(iter(readmes), None),
+        fits_in_zip=extra_bytes <= EXTRA_COPY_BYTES_MAX and path_bytes <= ZIP_PATH_BYTES_MAX,
+    )
+    return overview, attached
