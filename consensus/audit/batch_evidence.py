@@ -214,8 +214,8 @@ class RegisteredBatch:
 
     def images(self) -> Iterator[BatchMember]:
         """Yield the images in order. They are named by generator index or, if those repeat, by position."""
-        indices = {record.generator_index for part in self.parts for record in part.records}
-        are_distinct, first = len(indices) == len(self), 0
+        indices = (record.generator_index for part in self.parts for record in part.records)
+        are_distinct, first = len(set(indices)) == len(self), 0
         for part in self.parts:
             for index, record in enumerate(part.records):
                 number = record.generator_index if are_distinct else first + index

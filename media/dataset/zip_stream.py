@@ -1,7 +1,7 @@
 """Writes a zip archive piece by piece, for a reader who gets it while it is made.
 
 Python's `zipfile` keeps an object for each entry, and on a stream it puts an entry's size after its data, which some
-programs cannot read. Here an entry costs about 70 bytes of memory until the end. The directory comes last, so no
+programs cannot read. Here the directory waits in memory in compressed form. It comes last, so no
 program takes an archive that was cut short for a whole one.
 
 Source: PKWARE's APPNOTE.TXT 6.3, sections 4.3 and 4.5.3.
@@ -19,6 +19,7 @@ SIZE_LIMIT: Final = 0xFFFF_FFFF
 COUNT_LIMIT: Final = 0xFFFF
 """From these values on, an offset or a number of entries needs the extension ZIP64."""
 
+_PACKED_PIECE_BYTES: Final = 2**13
 _STORED: Final = 0
 _DEFLATED: Final = 8
 _VERSION: Final = 20
@@ -47,6 +48,14 @@ class DeflatedFile:
         """Return the compressed file. Call this once."""
         return bytes(self._packed) + self._compressor.flush()
 
+    def unpacked(self) -> Iterator[bytes]:
+        """Yield the file as it was written, in pieces that are not empty. Call this instead of `finish`."""
+        self._packed += self._compressor.flush()
+        decompressor = zlib.decompressobj(wbits=-zlib.MAX_WBITS)
+        for start in range(0, len(self._packed), _PACKED_PIECE_BYTES):
+            if piece := decompressor.decompress(self._packed[start : start + _PACKED_PIECE_BYTES]):
+                yield piece
+
 
 class ZipStream:
     """Returns the bytes of an archive in order. Each file has less than 4 GiB."""
@@ -56,7 +65,7 @@ class ZipStream:
         moment = time.gmtime(min(max(time_ms // 1000, _FIRST_SECOND), _LAST_SECOND))
         self._time = moment.tm_hour << 11 | moment.tm_min << 5 | moment.tm_sec // 2
         self._date = (moment.tm_year - 1980) << 9 | moment.tm_mon << 5 | moment.tm_mday
-        self._directory = bytearray()
+        self._directory = DeflatedFile()
         self._count = self._offset = 0
 
     def add(self, name: str, data: bytes) -> bytes:
@@ -81,17 +90,17 @@ class ZipStream:
         fields = _ENTRY.pack(flags, method, self._time, self._date, crc, packed_bytes, size_bytes, len(path))
         version = _VERSION_64 if is_far else _VERSION
         extra = struct.pack("<HHQ", 1, 8, self._offset) if is_far else b""
-        self._directory += b"PK\1\2" + struct.pack("<HH", _MADE_ON_UNIX | version, version) + fields
-        self._directory += struct.pack("<HHHHII", len(extra), 0, 0, 0, _FILE_MODE, _short(self._offset))
-        self._directory += path + extra
+        entry = b"PK\1\2" + struct.pack("<HH", _MADE_ON_UNIX | version, version) + fields
+        entry += struct.pack("<HHHHII", len(extra), 0, 0, 0, _FILE_MODE, _short(self._offset))
+        self._directory.write(entry + path + extra)
         header = b"".join((b"PK\3\4", struct.pack("<H", version), fields, b"\0\0", path))
         self._count, self._offset = self._count + 1, self._offset + len(header) + packed_bytes
         return header
 
     def finish(self) -> Iterator[bytes]:
         """Yield the directory, which ends the archive."""
-        count, size, start = self._count, len(self._directory), self._offset
-        yield bytes(self._directory)
+        count, size, start = self._count, self._directory.size_bytes, self._offset
+        yield from self._directory.unpacked()
         if count >= COUNT_LIMIT or max(size, start) >= SIZE_LIMIT:
             versions = (_MADE_ON_UNIX | _VERSION_64, _VERSION_64)
             yield b"PK\6\6" + struct.pack("<QHHIIQQQQ", 44, *versions, 0, 0, count, count, size, start)

@@ -104,6 +104,7 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "written while it is sent, so it has no length and cannot be resumed. If that fails, the node drops the connection "
     "before the zip's directory. The node regenerates the portraits that it lacks, and answers 403 `too-many-portraits` "
     "if they are more than `download_portraits_max`. If it lacks other files, the answer is 404 `object-not-available`. "
+    "For a folder with too many copies or long paths, it is 403 `zip-too-large`. "
     "Beyond `downloads_at_once`, it is 503 `busy`. A refused request that accepts `text/html` is redirected to the "
     "batch's page.",
     "get_batch_table": "Counts against `downloads_at_once`, and regenerates nothing.",

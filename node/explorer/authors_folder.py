@@ -41,6 +41,7 @@ def folder_view(
         "attachments": attachments,
         "images": [file for file in overview.first if file.is_image and is_shown(file)],
         "lacks_files": not all(is_held for _, is_held in attachments),
+        "fits_in_zip": overview.fits_in_zip,
         "readme": folder.readme_text(),
         "is_readme_cut": overview.readme is not None and overview.readme.size_bytes > README_BYTES,
     }

@@ -72,6 +72,8 @@ def card_view(
     refusal, suffixes = _sample_files(context, data)
     if (folder := folder_view(snapshot, context.objects, data)) and folder["lacks_files"]:
         refusal = Refusal.LACKS_FILES
+    elif folder and not folder["fits_in_zip"]:
+        refusal = Refusal.TOO_LARGE
     refusal = Refusal.HIDDEN if is_hidden else refusal
     counted = f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
     about = card.DataCard(

@@ -8,6 +8,7 @@ import random
 import shutil
 import subprocess
 import urllib.error
+import urllib.request
 from pathlib import Path
 
 import pytest
@@ -17,10 +18,12 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import PIECE_BYTES
 from facechain.media.dataset.file_list import FileList
 from facechain.media.files.listed_paths import OWN_FILES
+from facechain.node.api.views import stored_list
 from facechain.node.client import AsyncNodeClient, NodeApi, NodeClient
 from facechain.node.client.base.errors import CheckFailedError, UnreachableError
 from facechain.node.client.batch import published_folder
 from facechain.node.client.fetching.tree_writer import TreeWriter
+from facechain.node.sized_cache import SizedCache
 from support.chain import SUBMITTER
 from support.commands import output
 from support.folder_trees import download_zip, image, list_of, read_tree, write_tree, zipped
@@ -162,7 +165,8 @@ def test_every_difference_is_named(capsys, command):
     said(capsys, command, "theirs", "--subset")
     changed = {"bob/1.png": SET["bob/1.png"] + b"\0", "masks/1.png": image(5), "facechain.sha256": b""}
     added = {"facechain.png": image(6), "ann/copy.png": SET["bob/1.png"], "metadata.csv": b"a,b"}
-    write_tree("theirs", changed | added | {".cache/photo.png": image(7), "bob/.1.png": SET["ann/2.png"]})
+    added |= {".cache/photo": image(7), "recycler/1.png": image(8)}
+    write_tree("theirs", changed | added | {"bob/._1.png": b"\0\5\x16\7", "bob/.1.png": SET["ann/2.png"]})
     expected = dict.fromkeys(changed, "changed") | dict.fromkeys(added, "added")
     expected |= {"ann/2.png.moved": "misplaced", "points.zip.moved": "misplaced"}
     expected |= {"ann/1.jpg": "missing", "empty": "missing"}
@@ -170,10 +174,7 @@ def test_every_difference_is_named(capsys, command):
     lines = map(json.loads, capsys.readouterr().out.splitlines())
     assert {line["subject"].removeprefix("theirs/"): line["problem"] for line in lines} == expected
     text = said(capsys, command, "theirs", code=2)
-    assert all(
-        name in text
-        for name in (*expected, "Not checked: .cache/photo.png, bob/.1.png", "moved from points.zip")
-    )
+    assert all(name in text for name in (*expected, "Not checked: bob/.1.png", "moved from points.zip"))
     listed = Path("theirs/facechain.files")
     listed.write_text(listed.read_text().replace("bob/1", "bob/2"))
     assert "not the file list that the author signed" in said(capsys, command, "theirs", code=2)
@@ -247,13 +248,59 @@ def test_signed_but_invalid_list_gives_no_folder_and_no_zip(capsys, monkeypatch,
     with monkeypatch.context() as dishonest:
         dishonest.setattr(published_folder, "encode_list", lambda files: encode(files).replace(old, new))
         dishonest.setattr("facechain.media.dataset.file_list.why_unsafe", lambda _: None)
+        dishonest.setattr(stored_list, "_OVERVIEWS", SizedCache(0))
         receipt = publish(capsys, FACES | {"README.md": b"text"})
     assert "nothing is fetched" in said(capsys, "fetch", receipt["link"], "--out", "deep/theirs", code=2)
     assert not Path("deep").exists()
+    assert zip_refusal(receipt) == "bad-file-list"
+
+
+def zip_refusal(receipt):
     with pytest.raises(urllib.error.HTTPError) as refusal:
         download_zip(receipt["batch"])
     with refusal.value:
-        assert b"bad-file-list" in refusal.value.read()
+        return json.load(refusal.value)["error"]["code"]
+
+
+def table_of(receipt):
+    url = f"{os.environ['FACECHAIN_API']}/v1/batches/{receipt['batch']}/metadata.jsonl"
+    with urllib.request.urlopen(url) as answer:
+        return sorted(json.loads(line)["file_name"] for line in answer)
+
+
+@pytest.mark.parametrize("has_room", [True, False])
+def test_node_checks_a_list_once_if_its_caches_have_room(capsys, monkeypatch, has_room):
+    checked, survey = [], stored_list._survey
+    monkeypatch.setattr(stored_list, "_survey", lambda files: checked.append(files) or survey(files))
+    for cache in ("_OVERVIEWS", "_ATTACHMENTS", "_OFFSETS"):
+        monkeypatch.setattr(stored_list, cache, SizedCache(2**20 if has_room else 100))
+    receipt = publish(capsys)
+    for _ in range(2):
+        assert download_zip(receipt["batch"]).items() >= SET.items()
+        assert table_of(receipt) == sorted(FACES)
+    assert (len(checked) == 1) == has_room
+
+
+@pytest.mark.parametrize("limit", ["EXTRA_COPY_BYTES_MAX", "ZIP_PATH_BYTES_MAX"])
+def test_folder_with_too_many_copies_has_no_zip_and_can_be_fetched(capsys, monkeypatch, limit):
+    monkeypatch.setattr(stored_list, limit, 36)
+    files = FACES | dict.fromkeys("123456789", bytes(36))
+    assert download_zip(publish(capsys, files)["batch"]).items() >= files.items()
+    receipt = publish(capsys, {"0": bytes(36)})
+    assert (zip_refusal(receipt), table_of(receipt)) == ("zip-too-large", sorted(FACES))
+    with urllib.request.urlopen(receipt["link"]) as answer:
+        page = answer.read()
+    assert (b"too many copies" in page, b"dataset.zip" in page) == (True, False)
+    assert fetch(capsys, receipt)["attachments"] == 10
+
+
+def test_list_that_understates_an_image_gives_no_zip(capsys, monkeypatch):
+    publish(capsys, FACES)
+    encode = published_folder.encode_list
+    monkeypatch.setattr(
+        published_folder, "encode_list", lambda files: encode(file._replace(size_bytes=1) for file in files)
+    )
+    assert zip_refusal(publish(capsys, FACES)) == "bad-file-list"
 
 
 def test_wrong_files_from_a_node_are_not_saved(capsys):

@@ -43,7 +43,7 @@ _CHANGED: Final = "this file is not the one that the author listed"
 _ADDED: Final = "this file is not on the author's list"
 _MISSING: Final = "this attachment is missing from the folder"
 _OTHER_PIXELS: Final = "this is the listed file, but it does not have the registered pixels"
-_HIDDEN_IMAGE: Final = "it is a hidden image that is not on the author's list, and some loaders read it"
+_HIDDEN_IMAGE: Final = "it is a hidden copy of a listed image, and some loaders read it"
 
 
 async def open_list_matcher(
@@ -165,9 +165,9 @@ class ListMatcher:
             if stem not in self.places and member.record.file_hash in listed:
                 images.setdefault(member.record.file_hash, []).append(stem)
         for name, digest in digests.items():
-            if is_system_file(name):
+            if is_system_file(name) and digest in listed:
                 # Git LFS keeps a copy of each file, under a name that no loader takes.
-                if digest not in listed or name.lower().endswith(tuple(IMAGE_SUFFIXES)):
+                if name.lower().endswith(tuple(IMAGE_SUFFIXES)):
                     self.contents.not_checked[name] = self._causes[name] = _HIDDEN_IMAGE
             elif images.get(digest):
                 moved[stem := images[digest].pop()] = name
