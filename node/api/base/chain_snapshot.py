@@ -52,6 +52,7 @@ _READER_THREADS: Final = {
     Lane.UPKEEP: 1,
     Lane.DOWNLOADS: 1,
     Lane.FACE_FILTERS: 1,
+    Lane.LOSSES: 1,
     Lane.UPLOADED_PROOFS: 1,
 }
 

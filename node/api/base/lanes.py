@@ -26,6 +26,8 @@ class Lane(StrEnum):
     """The work for a batch's zip, table or proof file. Their handlers enter this lane, and have their own limits."""
     FACE_FILTERS = "face-filters"
     """The labels that a new filter of faces by address needs. They take seconds for a large batch."""
+    LOSSES = "losses"
+    """Visitors' questions about what a withdrawal would take from other batches, which look up every image."""
     UPLOADED_PROOFS = "uploaded-proofs"
     """The checks of batches' proof files that visitors send, which may have thousands of parts."""
 

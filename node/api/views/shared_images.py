@@ -7,10 +7,12 @@ erases it for all. Batches in the mempool count too, since an author may withdra
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from typing import Final
 
 from ....consensus.audit.batch_versions import predecessor_in, version_key
 from ....consensus.audit.combine_registrations import Result, result_of
+from ....consensus.base.hashing import sha256
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.image_records import Record
 from ....consensus.payloads import ImageBatch, Stage
@@ -21,6 +23,7 @@ from ...index.chain_index import Place, RecordPlace
 from ...proofs.file_serving_status import CLAIMS_MAX
 from ...proofs.key_successors import with_successors
 from ...proofs.left_out_images import LeftOut
+from ...sized_cache import SizedCache
 from ..base.chain_snapshot import ChainSnapshot
 from .batch_listings import open_batch
 from .batch_parts import stage_details
@@ -30,6 +33,32 @@ from .blocks import JsonObject
 
 _Claims = Mapping[bytes, Sequence[RecordPlace]]
 """All registrations of some images, by their pixel hashes or their file hashes."""
+
+LOSSES_KEPT_BYTES: Final = 4 * 2**20
+_ENTRY_BYTES: Final = 2_048
+
+
+class RecentLosses:
+    """Keeps recent results of `losses_view`, which looks up every image of a part. Thread-safe."""
+
+    def __init__(self) -> None:
+        self._kept = SizedCache[Hashable, JsonObject](LOSSES_KEPT_BYTES)
+
+    def of(
+        self,
+        snapshot: ChainSnapshot,
+        part: bytes,
+        pool: Sequence[Statement],
+        *,
+        record: int | None,
+        is_erasure: bool,
+    ) -> JsonObject:
+        """Return `losses_view`, computed anew after a change of the tip, the mempool or what is hidden."""
+        key = snapshot.version, sha256(b"".join(item.id for item in pool)), part, record, is_erasure
+        if (found := self._kept.get(key)) is None:
+            found = losses_view(snapshot, part, pool, record=record, is_erasure=is_erasure)
+            self._kept.put(key, found, _ENTRY_BYTES * (1 + len(found["batches"])))
+        return found
 
 
 def losses_view(
