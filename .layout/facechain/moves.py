@@ -1292,6 +1292,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.api.base.marking_interface": {"MarkedFile": "MarkedUpload", "Sender": "RegistrationCredentials"},
     "node.api.base.node_interface": {"NodeStatus": "RuntimeStatus"},
     "node.api.base.upload_decoding_queue": {"Uploads": "UploadDecoder"},
+    "node.api.handlers.batch_downloads": {
+        "SLOW_BYTES_PER_SECOND": "node.api.base.download_places:SLOW_BYTES_PER_SECOND"
+    },
     "node.api.handlers.cors": {"share": "set_sharing_headers"},
     "node.api.handlers.detection": {"Checked": "CheckedUpload"},
     "node.api.handlers.near_duplicates": {"NearDuplicates": "VisualSearch"},

@@ -1,6 +1,5 @@
 """A node sends a published batch as a zip that equals a fetched folder, within its limits."""
 
-import asyncio
 import html
 import io
 import itertools
@@ -9,14 +8,11 @@ import re
 import shlex
 import threading
 import zipfile
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from functools import partial
 from http.client import IncompleteRead
 from pathlib import Path
-from types import SimpleNamespace
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
@@ -27,6 +23,7 @@ from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.consensus.payloads import Retract
 from facechain.consensus.withhold_or_erase_requests import Erasure
 from facechain.media.dataset.table import write_metadata
+from facechain.node.api.base import download_places
 from facechain.node.api.handlers import batch_downloads
 from facechain.node.api.handlers.batch_contents import BatchContents
 from facechain.node.client import NodeClient, verify_data_set
@@ -354,16 +351,19 @@ def test_a_refusal_in_the_address_is_shown_as_past_and_removes_no_button(node):
         assert "made-up" not in text
 
 
-@pytest.mark.parametrize("places", [1, 2])
-async def test_a_slow_client_is_dropped_only_while_all_places_are_taken(monkeypatch, places):
-    monkeypatch.setattr(batch_downloads, "time", SimpleNamespace(monotonic=itertools.count(step=50).__next__))
-    context = SimpleNamespace(
-        load=SimpleNamespace(downloads=Counter(["dataset.zip"])),
-        config=SimpleNamespace(downloads_at_once=places),
-    )
-    client = batch_downloads._Client(context, SimpleNamespace(write=partial(asyncio.sleep, 0)), "dataset.zip")
-    with pytest.raises(TimeoutError) if places == 1 else nullcontext():
-        await client.write(bytes(2 * batch_downloads.WRITE_BYTES))
+def test_two_slow_visitors_give_one_place_to_a_third(node, monkeypatch):
+    monkeypatch.setattr(download_places, "SEVERAL_PLACES_SECONDS", 0)
+    monkeypatch.setattr(BatchContents, "archive", lambda *_: itertools.repeat(bytes(2**20), 48))
+    batch = register(node, Path("batch"), 2)
+    url = f"{node.url}/v1/batches/{batch.group.hex()}/dataset.zip"
+    ann, bob, third = ({"X-Forwarded-For": f"127.0.0.{number}"} for number in (2, 3, 4))
+    with ExitStack() as stack:
+        *older, newest = (stack.enter_context(urlopen(Request(url, headers=who))) for who in (ann, bob) * 2)
+        assert "dataset.zip" in page(node, batch.group)
+        assert len(get(node, batch.group, "metadata.jsonl", headers=third).splitlines()) == 2
+        assert [len(download.read()) for download in older] == [48 * 2**20] * 3
+        with pytest.raises((IncompleteRead, ConnectionError)):
+            newest.read()
 
 
 def test_download_is_cut_when_an_image_is_withdrawn_meanwhile(node, monkeypatch):

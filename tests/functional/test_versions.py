@@ -13,6 +13,7 @@ from PIL import Image
 from facechain.cli.main import run
 from facechain.consensus.enums_and_permissions import Role
 from facechain.node.api.base import chain_snapshot
+from facechain.node.api.views import shared_images
 from facechain.node.client import NodeClient, RefusedError
 from facechain.node.index.block_index import IndexIncomplete
 from facechain.node.keys.keystore import Keystore
@@ -192,6 +193,18 @@ def test_submit_counts_the_images_that_are_gone(publish, keeper, capsys, *, comm
         True,
         True,
     )
+
+
+def test_losses_are_computed_again_only_after_a_change(publish, keeper, monkeypatch):
+    opened, open_batch = [], shared_images.open_batch
+    monkeypatch.setattr(
+        shared_images, "open_batch", lambda *given: opened.append(given[1]) or open_batch(*given)
+    )
+    url = f"{keeper.url}/v1/batches/{publish(faces(1, 2), 'One')['batch']}/losses"
+    assert ([json.loads(get(url))["batches"] for _ in range(2)], len(opened)) == ([[], []], 1)
+    keeper.node.blocks_after_submit = 0
+    publish(faces(2), "Two")
+    assert [loss["title"] for loss in json.loads(get(url))["batches"]] == ["Two"]
 
 
 def test_wrong_predecessor_is_refused_before_anything_is_signed(publish, keeper, capsys):

@@ -17,6 +17,7 @@ from aiohttp import web
 
 from ....media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
 from ...image_store.s3_bucket import StorageUnavailable
+from ..base.download_places import Download, Visitor
 from ..base.error_responses import ApiProblem, try_again
 from ..base.lanes import Lane, in_lane
 from ..base.parameters import path_hash
@@ -33,9 +34,9 @@ STEP_SECONDS: Final = 0.5
 """A thread works on a download for this long, or for this many bytes. A node that stops waits for it."""
 WRITE_BYTES: Final = 2**18
 WRITE_SECONDS: Final = 60.0
-"""A client that takes longer for `WRITE_BYTES` is dropped, so that it cannot keep others from downloading."""
-SLOW_BYTES_PER_SECOND: Final = 2**16
-"""While all places are taken, a client that reads less on average is dropped. Otherwise it could keep its place for days."""
+"""A client that reads `WRITE_BYTES` in this time is not dropped while places are free."""
+BUFFERED_WRITES: Final = 16
+"""The buffers of sockets and of a proxy take new data only in large steps, so one write may wait as long as this many."""
 CHECK_SECONDS: Final = 5.0
 """How often a download looks whether its batch was withdrawn or hidden. Single images are checked after the last one."""
 HELD_BACK_BYTES: Final = 2
@@ -51,7 +52,7 @@ async def get_batch_zip(request: web.Request) -> web.StreamResponse:
     """Handle `GET /v1/batches/{id}/dataset.zip`: send the folder that `fetch` would write."""
     context, batch = context_of(request), path_hash(request, "id")
     try:
-        with _running(context, ZIP_FILE):
+        with _running(request, ZIP_FILE) as download:
             contents, limit = await batch_contents(context, batch), context.config.download_portraits_max
             if (count := len(contents.lacking)) > limit:
                 text = (
@@ -60,7 +61,9 @@ async def get_batch_zip(request: web.Request) -> web.StreamResponse:
                 )
                 raise ApiProblem(403, Refusal.TOO_MANY, text, expected=limit, got=count)
             pieces = contents.archive(str(link_to(request, contents.batch.id)))
-            return await _send(request, pieces, zip_name(contents.batch.id), "application/zip", contents)
+            return await _send(
+                request, download, pieces, zip_name(contents.batch.id), "application/zip", contents=contents
+            )
     except ApiProblem as problem:
         return _to_page(request, batch, problem)
 
@@ -69,9 +72,11 @@ async def get_batch_table(request: web.Request) -> web.StreamResponse:
     """Handle `GET /v1/batches/{id}/metadata.jsonl`: send the table of the batch's zip."""
     context, batch = context_of(request), path_hash(request, "id")
     try:
-        with _running(context, METADATA_FILE):
+        with _running(request, METADATA_FILE) as download:
             contents = await batch_contents(context, batch, is_zip=False)
-            return await _send(request, contents.table(), METADATA_FILE, "application/jsonl", contents)
+            return await _send(
+                request, download, contents.table(), METADATA_FILE, "application/jsonl", contents=contents
+            )
     except ApiProblem as problem:
         return _to_page(request, batch, problem)
 
@@ -79,17 +84,17 @@ async def get_batch_table(request: web.Request) -> web.StreamResponse:
 async def get_batch_proof(request: web.Request) -> web.StreamResponse:
     """Handle `GET /v1/batches/{id}/batch.fcproof`: send the proof file of the whole batch."""
     context, batch = context_of(request), path_hash(request, "id")
-    with _running(context, PROOF_FILE):
+    with _running(request, PROOF_FILE) as download:
         data = await context.reader.view(
             lambda snapshot: proven_batch(snapshot, context, linked_parts(snapshot, batch))[1].data
         )
-        return await _send(request, iter((data,)), PROOF_FILE, "application/octet-stream")
+        return await _send(request, download, iter((data,)), PROOF_FILE, "application/octet-stream")
 
 
 async def send_large_file(request: web.Request, pieces: Iterator[bytes]) -> web.StreamResponse:
     """Stream an attachment in the place of one zip. It gets no name, so that the link to it can give one."""
-    with _running(context_of(request), ZIP_FILE):
-        return await _send(request, pieces, "", "application/octet-stream")
+    with _running(request, ZIP_FILE) as download:
+        return await _send(request, download, pieces, "", "application/octet-stream")
 
 
 def zip_name(batch: bytes) -> str:
@@ -98,35 +103,34 @@ def zip_name(batch: bytes) -> str:
 
 
 def why_no_download(context: ApiContext) -> Refusal | None:
-    """Return why no zip or table can begin now, or None if one can."""
-    running, limit = context.load.downloads, context.config.downloads_at_once
-    if not limit:
+    """Return why a new visitor would get no zip or table now, or None if one can begin."""
+    if not (limit := context.config.downloads_at_once):
         return Refusal.OFF
-    return Refusal.BUSY if running[ZIP_FILE] + running[METADATA_FILE] >= limit else None
-
-
-def _why_no_place(context: ApiContext, name: str) -> Refusal | None:
-    if name == PROOF_FILE:
-        return Refusal.BUSY if context.load.downloads[name] >= PROOFS_AT_ONCE else None
-    return why_no_download(context)
+    return None if context.load.downloads.has_room(limit) else Refusal.BUSY
 
 
 @contextmanager
-def _running(context: ApiContext, name: str) -> Iterator[None]:
-    """Count a download of the file `name` for the duration of the block. Raise `ApiProblem` if there are too many."""
-    running, refusal = context.load.downloads, _why_no_place(context, name)
-    if refusal is Refusal.OFF:
-        raise ApiProblem(403, refusal, "this node offers no downloads; use `facechain fetch`")
-    if refusal is Refusal.BUSY:
+def _running(request: web.Request, name: str) -> Iterator[Download]:
+    """Hold a place for a download of the file `name` for the duration of the block. Raise `ApiProblem` if there is none."""
+    context = context_of(request)
+    places, limit = context.load.downloads, context.config.downloads_at_once
+    if name == PROOF_FILE:
+        places, limit = context.load.proof_downloads, PROOFS_AT_ONCE
+    if not limit:
+        raise ApiProblem(403, Refusal.OFF, "this node offers no downloads; use `facechain fetch`")
+    visitor = Visitor.of(request.remote or "", ",".join(request.headers.getall("X-Forwarded-For", ())))
+    if not places.has_room(limit, visitor):
         raise try_again(
-            refusal, "this node is busy with other downloads; try again, or use `facechain fetch`"
+            Refusal.BUSY, "this node is busy with other downloads; try again, or use `facechain fetch`"
         )
-    running[name] += 1
-    try:
-        with in_lane(Lane.DOWNLOADS):
-            yield
-    finally:
-        running[name] -= 1
+    download = Download(visitor, partial(_drop_connection, request))
+    with places.holding(limit, download), in_lane(Lane.DOWNLOADS):
+        yield download
+
+
+def _drop_connection(request: web.Request) -> None:
+    if request.transport is not None:
+        request.transport.abort()
 
 
 def _to_page(request: web.Request, batch: bytes, problem: ApiProblem) -> web.Response:
@@ -140,9 +144,11 @@ def _to_page(request: web.Request, batch: bytes, problem: ApiProblem) -> web.Res
 
 async def _send(
     request: web.Request,
+    download: Download,
     pieces: Iterator[bytes],
     name: str,
     media_type: str,
+    *,
     contents: BatchContents | None = None,
 ) -> web.StreamResponse:
     """Stream a file. After its first bytes, a failure drops the connection, which tells the client that it is cut."""
@@ -157,15 +163,15 @@ async def _send(
         }
     )
     set_sharing_headers(request, response, context.config)
-    is_whole, client = False, _Client(context, response, name)
+    is_whole, write = False, partial(_write, response, download)
     try:
         await response.prepare(request)
         if request.method != "HEAD":
-            await client.write(data[:-HELD_BACK_BYTES])
+            await write(data[:-HELD_BACK_BYTES])
             async for following in steps:
                 data = data[-HELD_BACK_BYTES:] + following
-                await client.write(data[:-HELD_BACK_BYTES])
-            await client.write(data[-HELD_BACK_BYTES:])
+                await write(data[:-HELD_BACK_BYTES])
+            await write(data[-HELD_BACK_BYTES:])
         is_whole = True
     except (ConnectionError, TimeoutError):
         _log.debug("the client stopped reading %s", request.path)
@@ -174,29 +180,19 @@ async def _send(
     except Exception:  # noqa: BLE001 - the middleware would send its answer as part of the file
         _log.exception("the download of %s failed", request.path)
     finally:
-        if not is_whole and request.transport is not None:
-            request.transport.abort()
+        if not is_whole:
+            download.drop()
         await steps.aclose()
     return response
 
 
-class _Client:
-    """Writes to a client, and raises `TimeoutError` if it reads so slowly that it keeps others from downloading."""
-
-    def __init__(self, context: ApiContext, response: web.StreamResponse, name: str) -> None:
-        self._context, self._response, self._name = context, response, name
-        self._sent_bytes, self._waited_seconds = 0, 0.0
-
-    async def write(self, data: bytes) -> None:
-        for start in range(0, len(data), WRITE_BYTES):
-            piece, began = data[start : start + WRITE_BYTES], time.monotonic()
-            async with asyncio.timeout(WRITE_SECONDS):
-                await self._response.write(piece)
-            self._sent_bytes += len(piece)
-            self._waited_seconds += time.monotonic() - began
-            is_slow = self._waited_seconds > WRITE_SECONDS + self._sent_bytes / SLOW_BYTES_PER_SECOND
-            if is_slow and _why_no_place(self._context, self._name) is Refusal.BUSY:
-                raise TimeoutError
+async def _write(response: web.StreamResponse, download: Download, data: bytes) -> None:
+    """Write to a client, and raise `TimeoutError` if it has stopped reading."""
+    for start in range(0, len(data), WRITE_BYTES):
+        piece = data[start : start + WRITE_BYTES]
+        with download.writing(len(piece)):
+            async with asyncio.timeout(BUFFERED_WRITES * WRITE_SECONDS):
+                await response.write(piece)
 
 
 async def _checked_steps(

@@ -13,6 +13,7 @@ from ....consensus.payloads import ImageBatch
 from ..base.chain_snapshot import ChainSnapshot
 from ..base.error_responses import bad_request
 from ..base.image_not_found_response import search_of
+from ..base.lanes import LANE, Lane, in_lane
 from ..base.limits import (
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE,
@@ -34,7 +35,6 @@ from ..views.batch_listings import (
 from ..views.batch_parts import parts_view
 from ..views.batch_versions import versions_view
 from ..views.decryption_key_grants import grants_view
-from ..views.shared_images import losses_view
 from .server_config_and_context import context_of, json_view
 
 CLUSTER_MAX: Final = 65_534
@@ -108,10 +108,12 @@ async def get_batch_losses(request: web.Request) -> web.Response:
     if action not in {"withdraw", "erase"}:
         raise bad_request("action", expected="withdraw or erase", got=action[:80])
     record, pool = optional_uint(request, "record", maximum=2**32 - 1), list(context_of(request).node.pool)
-    return await json_view(
-        request,
-        lambda snapshot: losses_view(snapshot, part, pool, record=record, is_erasure=action == "erase"),
-    )
+    losses = context_of(request).losses
+    with in_lane(Lane.LOSSES if LANE.get() is Lane.VISITORS else LANE.get()):
+        return await json_view(
+            request,
+            lambda snapshot: losses.of(snapshot, part, pool, record=record, is_erasure=action == "erase"),
+        )
 
 
 async def get_batch_grants(request: web.Request) -> web.Response:

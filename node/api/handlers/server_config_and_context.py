@@ -29,6 +29,7 @@ from ..auth.admin_access import AdminAccess
 from ..auth.named_tokens import Tokens
 from ..base.c2pa_manifest_index import ManifestIndex
 from ..base.chain_snapshot import ChainSnapshot, SnapshotReader, TipCache
+from ..base.download_places import DownloadPlaces
 from ..base.error_responses import STATEMENT_NOT_FOUND, ApiProblem
 from ..base.events import Subscription
 from ..base.image_file_storage import ImageFileStore
@@ -46,6 +47,7 @@ from ..base.node_interface import NodePort, Registrar
 from ..base.sign_detection_results import ResultSigner
 from ..base.upload_decoding_queue import UploadDecoder
 from ..views.batch_proof import BatchProofs
+from ..views.shared_images import RecentLosses
 from ..views.statements import MempoolStatus
 from .metrics import Metrics
 
@@ -145,8 +147,9 @@ class Load:
     """The connections that have a request in progress."""
     by_lane: Counter[Lane] = field(default_factory=Counter)
     """How many of `requests` each lane has."""
-    downloads: Counter[str] = field(default_factory=Counter)
-    """How many downloads of whole batches are running, by the name of the file."""
+    downloads: DownloadPlaces = field(default_factory=DownloadPlaces)
+    """The zips, tables and large attachments that are being sent."""
+    proof_downloads: DownloadPlaces = field(default_factory=DownloadPlaces)
 
     @contextmanager
     def taking(self, statements: int) -> Iterator[None]:
@@ -181,6 +184,7 @@ class ApiContext:
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     batch_proofs: BatchProofs = field(default_factory=BatchProofs)
+    losses: RecentLosses = field(default_factory=RecentLosses)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     stale_withdrawals: StaleWithdrawals = field(default_factory=StaleWithdrawals)
     stale_votes: StaleStatements = field(default_factory=lambda: StaleStatements(Kind.CHECKPOINT))
