@@ -118,6 +118,10 @@ class AuditOutput(AuditListener):
         """Whether --json or --out asks for a line on every image."""
         return self._as_json or self.file is not None
 
+    @property
+    def needs_every_image(self) -> bool:
+        return self._is_plain or self.has_lines or self.prints_every_image
+
     def proof(self, batch: RegisteredBatch, name: str) -> None:
         self._commands.note_proof(batch, name)
 

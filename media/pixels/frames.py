@@ -19,6 +19,7 @@ from ..metadata.tiff import Tiff
 from .full_depth_frame import Frame, frame_of, shallow_frame, turned
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow
+from .plain_jpeg import decode_plain_jpeg
 from .png_batch_decoder import is_plain
 from .png_frames import has_intact_rows, png_frames
 
@@ -87,7 +88,7 @@ def check_image(data: bytes) -> None:
 
     The first frame is decoded, unless the file is a PNG that is certain to decode.
     """
-    if not is_intact_png(data) and not is_large(data):
+    if decode_plain_jpeg(data) is None and not is_intact_png(data) and not is_large(data):
         next(read_frames(data))
 
 

@@ -123,9 +123,11 @@ def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
         sums = GRID * (_luma(bands).astype(np.float64) @ across)
     else:
         down, rows = _averaging(height), max(1, PIXELS_AT_ONCE // (len(images) * width))
-        sums = np.zeros((len(images), GRID, GRID))
+        sums, weights = np.zeros((len(images), GRID, GRID)), np.array(LUMA_WEIGHTS, np.float32)
         for top in range(0, height, rows):
-            luma = _luma(images[:, top : top + rows]).astype(np.float64)
+            # These products are exact too, since a pixel's luma is below 2**24.
+            strip = images[:, top : top + rows, :, :3].astype(np.float32)
+            luma = (strip.reshape(len(images), -1, 3) @ weights).astype(np.float64).reshape(strip.shape[:3])
             sums += down[:, top : top + rows] @ (luma @ across)
     cells: NDArray[np.int32] = (sums.astype(np.int64) * CELL_SCALE // (LUMA_SCALE * width * height)).astype(
         np.int32

@@ -117,7 +117,7 @@ class AuditedImage:
 
     def without_pixels(self) -> AuditedImage:
         """Return a copy without the pixels and the file's bytes, to save memory."""
-        return replace(self, pixels=None, data=b"")
+        return self if self.pixels is None and not self.data else replace(self, pixels=None, data=b"")
 
 
 def examine_image(data: bytes, name: str) -> AuditedImage:

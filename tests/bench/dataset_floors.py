@@ -1,4 +1,4 @@
-"""The plain programs with which bench_dataset.py compares facechain. Each runs as a process of its own."""
+"""The plain programs with which bench_dataset.py and bench_dvc.py compare facechain. Each runs as a process of its own."""
 
 import asyncio
 import hashlib
@@ -46,6 +46,16 @@ def download(url, folder):
     asyncio.run(run())
 
 
+def check(folder):
+    """Read and decode the JPEG files below a folder, and hash each file and its pixels."""
+    from PIL import Image
+
+    for path in Path(folder).rglob("*.jpg"):
+        data = path.read_bytes()
+        hashlib.sha256(data).digest()
+        hashlib.sha256(Image.open(io.BytesIO(data)).tobytes()).digest()
+
+
 def generate(count):
     """Run the generator on random codes, on all cores, and discard the images."""
     os.environ["ORT_DISABLE_TELEMETRY"] = "1"
@@ -66,4 +76,4 @@ def generate(count):
 
 
 if __name__ == "__main__":
-    {"serve": serve, "download": download, "generate": generate}[sys.argv[1]](*sys.argv[2:])
+    {"serve": serve, "download": download, "check": check, "generate": generate}[sys.argv[1]](*sys.argv[2:])

@@ -171,7 +171,7 @@ def withdrawals_view(snapshot: ChainSnapshot, batch: bytes) -> JsonObject:
     withdrawn = RevocationReader(chain, snapshot.state).withdrawn_images(place, records.pixel_hashes())
     erased = (
         index
-        for index, digest in enumerate(records.file_hashes())
+        for index, digest in enumerate(records.file_hashes() if chain.erasures_since(0) else ())
         if index in named or None in named or snapshot.files.state(chain, digest) is FileState.ERASED
     )
     return {"batch": batch.hex(), "withdrawn": list(withdrawn), "erased": list(erased)}

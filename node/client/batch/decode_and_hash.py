@@ -12,8 +12,8 @@ from ....media.files.file_sources import Source
 from ....media.pixels.frames import is_large
 from ....media.pixels.perceptual_hashing import perceptual_hash
 from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
+from ....media.pixels.plain_images import hash_plain_images
 from ....media.pixels.png_batch_decoder import has_only_pixels
-from ....media.pixels.png_batch_hashing import hash_png_batch
 from .batch_rejection import BatchRejected
 from .watermark_reading import (
     WatermarkFacts,
@@ -99,9 +99,9 @@ def _read(source: Source, name: str) -> _File:
 
 
 def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
-    """Hash a group of files: simple PNGs in bulk and the others one by one. Results keep the input order."""
+    """Hash a group of files: small ones without metadata in bulk, and the others one by one. The order is kept."""
     found: dict[int, ImageFacts | BatchRejected] = {}
-    for position, pixels, look in hash_png_batch([file.data for file in files]):
+    for position, pixels, look in hash_plain_images([file.data for file in files]):
         found[position] = _facts(files[position], pixels, look)
     return [found[position] if position in found else _examine(file) for position, file in enumerate(files)]
 
@@ -113,13 +113,14 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
     try:
         with _LARGE_IMAGE if is_large(file.data) else nullcontext():
             pixels = decode_image(file.data)
-            return _facts(file, pixels, perceptual_hash(pixels))
+            facts = _facts(file, pixels, perceptual_hash(pixels))
+            return facts if has_only_pixels(file.data) else _with_metadata(facts, file.data, pixels)
     except ImageRejected as error:
         return BatchRejected(file.what).because(error)
 
 
 def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
-    facts = ImageFacts(
+    return ImageFacts(
         name=file.name,
         pixel_hash=pixel_hash(pixels),
         file_hash=file_hash(file.data),
@@ -129,7 +130,6 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         size_bytes=len(file.data),
         media_type=pixels.media_type,
     )
-    return facts if has_only_pixels(file.data) else _with_metadata(facts, file.data, pixels)
 
 
 def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import struct
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,7 @@ from ....consensus.base.hashing import HASH_BYTES
 from ....media.files.file_sources import Source
 from ....media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
 from ....media.workers.python_process import worker_program
+from ....media.workers.worker_calls import SINGLE_THREADED
 from ....media.workers.worker_pool import LENGTH as LENGTH  # noqa: PLC0414 - released under this path
 from ....media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
 from .batch_rejection import BatchRejected
@@ -37,7 +39,7 @@ class HashingWorker:
     """Decodes and hashes groups of image files in worker processes: one for each thread that calls `examine`."""
 
     def __init__(self) -> None:
-        self._pool = WorkerPool(PROGRAM)
+        self._pool = WorkerPool(PROGRAM, variables=SINGLE_THREADED)
         self._is_alive = True
 
     @property
@@ -95,7 +97,7 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
         width=width,
         height=height,
         size_bytes=size,
-        media_type=media_type.rstrip(b"\0").decode(),
+        media_type=sys.intern(media_type.rstrip(b"\0").decode()),
     )
 
 

@@ -84,9 +84,9 @@ def read_images_of(
         raise _combined_error(damaged, len(chosen))
     single = _without_packed_copies(source, images)
     copies = {image.name for image in images} - {image.name for image in single}
-    sizes = list(dict.fromkeys(map(_size, single)))
+    sizes = {size: rank for rank, size in enumerate(dict.fromkeys(map(_size, single)))}
     return PlainImages(
-        images=tuple(sorted(single, key=lambda image: sizes.index(_size(image)))),
+        images=tuple(sorted(single, key=lambda image: sizes[_size(image)])),
         left_out=tuple(sorted({*others, *copies})),
         damaged=tuple(damaged),
     )

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from enum import Enum, auto
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from ....media.dataset.fetched_texts import image_file_name
 from ....media.files.atomic_write import Durability, write_file
@@ -22,20 +22,24 @@ from ....media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
 from ....media.pixels.frames import is_large
 from ....media.pixels.pixel_hashing import (
     ImageRejected,
-    Pixels,
     decode_image,
     file_hash,
     is_known_by_file,
     pixel_hash,
 )
-from ....media.pixels.png_batch_decoder import decode_png_batch
+from ....media.pixels.plain_images import pixel_hashes
 from ....media.portraits.recipe import names_portraits
+from ....media.workers.worker_calls import WorkerCalls
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember
 
+ItemT = TypeVar("ItemT")
+
 _LARGE_IMAGE: Final = threading.Lock()
 """Lets one thread at a time decode a large image, which may take 800 MB."""
+GROUP_BYTES: Final = 2**22
+"""The files of an earlier run are read until they have this size, and then decoded together."""
 
 
 class Origin(Enum):
@@ -63,6 +67,9 @@ class ImageFiles:
         self._folder = folder
         self._on_count = on_count
         self._lock = threading.Lock()
+        self._saving = threading.Lock()
+        """Threads that write small files at the same time only contend for the GIL."""
+        self._calls = WorkerCalls()
         self.earlier = self._find_earlier()
         """The files that were there before this run. Like the other mappings, it goes by the name without suffix."""
         self.saved: dict[str, str] = {}
@@ -95,11 +102,15 @@ class ImageFiles:
 
     def keep(self, images: Sequence[BatchMember]) -> None:
         """Accept those files of an earlier run that are intact."""
-        for image in images:
-            for name in self.earlier[image.stem]:
-                if (match := self._match_file(image, name)) is not None:
+        named = ((image, name) for image in images for name in self.earlier[image.stem])
+        read = ((item, read_file(f"{self._folder}/{item[1]}", MAX_FILE_BYTES)) for item in named)
+        for group in in_groups(read):
+            hashes = self._pixel_hashes(data for _, data in group)
+            for position, ((image, name), data) in enumerate(group):
+                is_same_file = file_hash(data) == image.record.file_hash
+                match = _match(image, data, hashes.get(position), is_same_file=is_same_file)
+                if match is not None and image.stem not in self.saved:
                     self._count(image, name, Origin.KEPT, match)
-                    break
 
     def add_downloads(self, images: Sequence[BatchMember], files: Sequence[bytes]) -> None:
         """Check and save the files that a node sent. An empty file is one that it lacks."""
@@ -113,12 +124,25 @@ class ImageFiles:
 
     def _add_genuine(self, genuine: Sequence[tuple[BatchMember, bytes]], origin: Origin) -> None:
         """Check the pixels of files that have their registered hashes, and save them."""
-        hashes = dict(_hash_plain_pngs([data for _, data in genuine]))
-        for position, (image, data) in enumerate(genuine):
-            if (match := _match(image, data, hashes.get(position), is_same_file=True)) is None:
-                self.failed[image.stem] = "the registered file does not have the registered pixels"
-            else:
-                self._save(image, data, origin, match)
+        hashes = self._pixel_hashes(data for _, data in genuine)
+        matches = [
+            _match(image, data, hashes.get(position), is_same_file=True)
+            for position, (image, data) in enumerate(genuine)
+        ]
+        with self._saving:
+            for (image, data), match in zip(genuine, matches, strict=True):
+                if match is None:
+                    self.failed[image.stem] = "the registered file does not have the registered pixels"
+                else:
+                    self._save(image, data, origin, match)
+
+    def _pixel_hashes(self, files: Iterable[bytes]) -> dict[int, bytes]:
+        """Hash the pixels of small files, by their positions. Threads can decode large ones without copying them."""
+        return self._calls.call(pixel_hashes, [data if len(data) <= GROUP_BYTES else b"" for data in files])
+
+    def close(self) -> None:
+        """End the processes that decode the images of a large batch."""
+        self._calls.close()
 
     def add_generated(self, image: BatchMember, pixels: bytes, data: bytes) -> None:
         """Save a generated image, if its pixel hash `pixels` is the registered one."""
@@ -161,10 +185,17 @@ class ImageFiles:
             self._on_count(len(self.saved))
 
 
-def _hash_plain_pngs(files: Sequence[bytes]) -> Iterator[tuple[int, bytes]]:
-    """Yield the position and the pixel hash of each file that the bulk decoder supports."""
-    for positions, images in decode_png_batch(files):
-        yield from zip(positions, (pixel_hash(Pixels.from_array(samples)) for samples in images), strict=True)
+def in_groups(files: Iterable[tuple[ItemT, bytes]]) -> Iterator[list[tuple[ItemT, bytes]]]:
+    """Collect files, each paired with any item, into groups of about `GROUP_BYTES`."""
+    group, size_bytes = [], 0
+    for file in files:
+        group.append(file)
+        size_bytes += len(file[1])
+        if size_bytes >= GROUP_BYTES:
+            yield group
+            group, size_bytes = [], 0
+    if group:
+        yield group
 
 
 def _match(image: BatchMember, data: bytes, pixels: bytes | None, *, is_same_file: bool) -> Match | None:

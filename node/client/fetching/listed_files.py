@@ -15,7 +15,7 @@ from ....media.formats.identification import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.attachment_download import download_pieces
 from ..base.errors import NotFoundError, RefusedError
-from .image_files import ImageFiles, Match, Origin
+from .image_files import ImageFiles, Match, Origin, in_groups
 from .results import WRONG_FILE
 from .tree_writer import IN_THE_WAY, TreeWriter
 
@@ -45,11 +45,15 @@ class ListedImageFiles(ImageFiles):
 
     def keep(self, images: Sequence[BatchMember]) -> None:
         """Accept the files that are there already, and note those that differ and are the user's."""
+        for group in in_groups(self._read_intact(images)):
+            self._add_genuine(group, Origin.KEPT)
+
+    def _read_intact(self, images: Sequence[BatchMember]) -> Iterator[tuple[BatchMember, bytes]]:
         for image in images:
             path = self._paths[image.stem]
             data = self._tree.read(path, MAX_FILE_BYTES)
             if sha256(data) == image.record.file_hash:
-                self._add_genuine([(image, data)], Origin.KEPT)
+                yield image, data
             elif not self._tree.is_own(path):
                 self.failed[image.stem] = IN_THE_WAY
 

@@ -34,6 +34,11 @@ class AuditListener:
         self._on_image = on_image
         self.on_progress = on_progress
 
+    @property
+    def needs_every_image(self) -> bool:
+        """If False, `image` may get only the first of a part's images that pass in the same way."""
+        return self._on_image is not None or type(self).image is not AuditListener.image
+
     def proof(self, batch: RegisteredBatch, name: str) -> None:
         """Note that the file `name` is a valid proof of `batch`."""
 

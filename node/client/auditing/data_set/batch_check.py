@@ -22,6 +22,7 @@ from .....media.dataset.card_check import check_card
 from .....media.dataset.layout import IMAGES
 from .....media.dataset.published_model import PublishedModel
 from .....media.errors import FileRejected
+from .....media.portraits.recipe import names_portraits
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import CheckFailedError, ClientError
 from ...base.versions import newer_version
@@ -106,10 +107,13 @@ class _BatchCheck:
         self._counts: Counter[str] = Counter()
         self._tally = RegenerationTally()
         self._not_bare: list[str] = []
+        self._passed: set[tuple[bytes, bool]] = set()
+        """The parts of which an unchanged file has passed, each with whether that file is a bare PNG."""
         self._problems: defaultdict[ImageProblem, list[str]] = defaultdict(list)
 
     async def run(self) -> BatchAudit:
-        await self._work_on(self._present(), self._check)
+        needs_each = self._may_wait() or self._options.listener.needs_every_image
+        await self._work_on(self._present(), self._check if needs_each else self._check_or_count)
         if self._files is None:
             return self._result()
         for stray in sorted(self._files.strays, key=lambda stray: stray.name):
@@ -199,12 +203,20 @@ class _BatchCheck:
     ) -> None:
         files = self._files
         total = len(self._batch) if files is None or not self._options.subset else len(files.contents)
-        async with aclosing(map_ahead(check, self._asked(jobs))) as results:
+        asked = self._asked(jobs)
+        results = map_ahead(check, asked) if self._may_wait() else _map_in_turn(check, asked)
+        async with aclosing(results):
             async for item in results:
                 if item is not None:
                     self._report(item)
                 self._counts["done"] += 1
                 self._options.listener.progress(self._counts["done"], total)
+
+    def _may_wait(self) -> bool:
+        """Return whether the check of an image may wait for a node or a generator."""
+        if self._trust.client is not None or self._options.policy.regenerate:
+            return True
+        return any(names_portraits(part.provenance) for part in self._batch.parts)
 
     async def _asked(self, jobs: Iterator[_Job]) -> AsyncGenerator[_Job, None]:
         """Take the jobs in a thread, since that reads the files, and add the node's answer to each."""
@@ -224,6 +236,25 @@ class _BatchCheck:
         if claim is None or claim.story is None or claim.story.attested_keys is None:
             self._counts["withdrawals not proven"] += 1
         return asked
+
+    async def _check_or_count(self, job: _Job) -> Audited | None:
+        """Without a node or a generator, a part's unchanged files all get one result, so only the first is worded."""
+        member, match = job.member, job.match
+        if match is None or not _is_unchanged(match) or member.index in member.part.withdrawn:
+            return await self._check(job)
+        kind = (member.part.id, match.image.is_bare_png)
+        if kind in self._passed:
+            self._count_present(match.name, match)
+            return None
+        found = await self._check(job)
+        if found.problem is None:
+            self._passed.add(kind)
+        return found
+
+    def _count_present(self, name: str, match: Match | None) -> None:
+        self._counts["present" if match is None or match.is_in_place else "moved"] += 1
+        if match is not None and not match.image.is_bare_png:
+            self._not_bare.append(name)
 
     async def _check(self, job: _Job) -> Audited:
         member, record, asked = job.member, job.member.record, self._own_proof(job)
@@ -253,10 +284,8 @@ class _BatchCheck:
             match is not None and not match.is_in_place,
             "" if match is None else match.changed,
         )
-        self._counts["moved" if is_moved else "present"] += 1
+        self._count_present(name, match)
         self._tally.add(name, found)
-        if match is not None and not match.image.is_bare_png:
-            self._not_bare.append(name)
         applies = {
             ImageProblem.NOT_REPRODUCED: found.regenerated is False,
             ImageProblem.UNPROVEN: found.error is not None,
@@ -318,6 +347,22 @@ class _BatchCheck:
         prefix = "" if self._files is None else self._files.contents.subject_prefix
         is_from_link = self._trust.source is not None and self._trust.source.is_from_link
         self._options.listener.image(replace(item, name=prefix + item.name, network_from_link=is_from_link))
+
+
+async def _map_in_turn(
+    check: Callable[[_Job], Awaitable[Audited | None]], jobs: AsyncGenerator[_Job, None]
+) -> AsyncGenerator[Audited | None, None]:
+    """Do what `map_ahead` does for checks that never wait, without the cost of two tasks for each."""
+    async with aclosing(jobs):
+        async for job in jobs:
+            yield await check(job)
+
+
+def _is_unchanged(match: Match) -> bool:
+    """Return whether a file has its registered bytes, pixels, place and labels."""
+    image, record = match.image, match.member.record
+    has_hashes = (image.file_hash, image.pixel_hash) == (record.file_hash, record.pixel_hash)
+    return has_hashes and match.is_in_place and not match.changed
 
 
 def _pixel_hash_of(job: _Job) -> AuditInput:

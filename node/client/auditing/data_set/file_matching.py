@@ -22,7 +22,7 @@ from .....media.formats.identification import IMAGE_SUFFIXES
 from .....media.verdict.record_match import is_file_of
 from ...base.errors import ClientError, UsageError
 from ..image.bulk_audit import ImageProblem
-from .image_stream import decode_entries
+from .image_stream import hash_entries
 from .label_comparison import LabelCheck, LabelComparison
 
 if TYPE_CHECKING:
@@ -95,7 +95,7 @@ class BatchMatcher:
     def matches(self) -> Iterator[Match]:
         """Yield a match for each image of the batch that is anywhere in the folder. Each step blocks."""
         later: list[tuple[Entry, AuditedImage]] = []
-        for item in decode_entries(self.contents.entries(), self.contents.subject_prefix):
+        for item in hash_entries(self.contents.entries(), self.contents.subject_prefix):
             entry = item.entry
             if later and (entry.is_row or entry.is_hidden):
                 yield from self._take_all(later)

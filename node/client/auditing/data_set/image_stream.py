@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import aclosing, closing
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from .....media.errors import FileRejected
 from .....media.pixels.png_batch_decoder import is_bare
-from .....media.pixels.png_batch_hashing import hash_png_batch
-from .....media.verdict.examine_image import hash_image
+from .....media.verdict.examine_group import examine_plain, hash_group
+from .....media.workers.worker_calls import WORKERS, WorkerCalls
 from ...base.asyncio_bridge import in_thread
 from ...base.errors import UsageError
 from ..image.bulk_audit import GROUP_MAX, Audited, audit_each
@@ -28,6 +29,10 @@ ItemT = TypeVar("ItemT")
 GROUP_FILES: Final = 64
 GROUP_BYTES: Final = 2**24
 """Files are read in groups, because small PNGs decode faster together. A group ends at this size."""
+AHEAD_BYTES: Final = 2**26
+"""No further group is read while files of this size wait for the worker processes."""
+
+_Group: TypeAlias = "list[tuple[Entry, bytes | UsageError | None]]"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,16 +47,47 @@ class DecodedEntry:
 
 def decode_entries(entries: Iterator[Entry], prefix: str) -> Iterator[DecodedEntry]:
     """Yield the image of each entry, whose path in messages starts with `prefix`. Each step blocks."""
-    group: list[tuple[Entry, bytes | UsageError | None]] = []
+    for group, _ in _read_groups(entries):
+        yield from _complete(prefix, group, dict(examine_plain(_named_files(prefix, group))))
+
+
+def hash_entries(entries: Iterator[Entry], prefix: str) -> Iterator[DecodedEntry]:
+    """Do what `decode_entries` does on all cores, for a caller that needs no pixels."""
+    waiting: deque[tuple[_Group, int, Future[dict[int, dict[str, Any]]]]] = deque()
+
+    def oldest() -> Iterator[DecodedEntry]:
+        group, _, hashes = waiting.popleft()
+        images = {position: AuditedImage(**values) for position, values in hashes.result().items()}
+        return _complete(prefix, group, images)
+
+    with closing(WorkerCalls()) as calls:
+        threads = ThreadPoolExecutor(WORKERS, thread_name_prefix="hash")
+        try:
+            for group, size_bytes in _read_groups(entries):
+                hashes = threads.submit(calls.call, hash_group, _named_files(prefix, group))
+                waiting.append((group, size_bytes, hashes))
+                ahead = 2 * WORKERS if calls.has_workers else 0
+                while len(waiting) > ahead or sum(size for _, size, _ in waiting) > AHEAD_BYTES:
+                    yield from oldest()
+            while waiting:
+                yield from oldest()
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)
+
+
+def _read_groups(entries: Iterator[Entry]) -> Iterator[tuple[_Group, int]]:
+    """Yield each group of files with its size in bytes."""
+    group: _Group = []
     size_bytes = 0
     for entry in entries:
         data = _read(entry)
         group.append((entry, data))
         size_bytes += len(data) if isinstance(data, bytes) else 0
         if len(group) == GROUP_FILES or size_bytes > GROUP_BYTES:
-            yield from _decode(prefix, group)
+            yield group, size_bytes
             group, size_bytes = [], 0
-    yield from _decode(prefix, group)
+    if group:
+        yield group, size_bytes
 
 
 def _read(entry: Entry) -> bytes | UsageError | None:
@@ -63,24 +99,28 @@ def _read(entry: Entry) -> bytes | UsageError | None:
         return UsageError(error.message, advice=error.hint or None)
 
 
-def _decode(prefix: str, group: Sequence[tuple[Entry, bytes | UsageError | None]]) -> Iterator[DecodedEntry]:
-    files = [data if isinstance(data, bytes) else b"" for _, data in group]
-    plain = {position: (pixels, look) for position, pixels, look in hash_png_batch(files)}
+def _named_files(prefix: str, group: _Group) -> list[tuple[str, bytes]]:
+    """Return each entry's path and bytes. An unread file has none, and neither has one that is too large to copy."""
+    return [
+        (prefix + entry.name, data if isinstance(data, bytes) and len(data) <= GROUP_BYTES else b"")
+        for entry, data in group
+    ]
+
+
+def _complete(prefix: str, group: _Group, known: Mapping[int, AuditedImage]) -> Iterator[DecodedEntry]:
+    """Yield a group's images in order, and decode those that are not `known`, one at a time."""
     for position, (entry, data) in enumerate(group):
-        if not isinstance(data, bytes):
+        if position in known:
+            yield DecodedEntry(entry=entry, image=known[position])
+        elif not isinstance(data, bytes):
             yield DecodedEntry(entry=entry, error=data)
-            continue
-        try:
-            if position in plain:
-                pixels, look = plain[position]
-                image = hash_image(data, prefix + entry.name, pixels, look=look, note=None)
-            else:
-                image = read_image(data, prefix + entry.name)
-        except UsageError as error:
-            yield DecodedEntry(entry=entry, error=error)
         else:
-            is_bare_png = is_bare(data, is_decoded=position in plain)
-            yield DecodedEntry(entry=entry, image=replace(image, is_bare_png=is_bare_png))
+            try:
+                image = read_image(data, prefix + entry.name)
+            except UsageError as error:
+                yield DecodedEntry(entry=entry, error=error)
+            else:
+                yield DecodedEntry(entry=entry, image=replace(image, is_bare_png=is_bare(data)))
 
 
 async def from_thread(items: Iterator[ItemT]) -> AsyncGenerator[ItemT, None]:

@@ -29,7 +29,7 @@ from ...base.errors import CheckFailedError, NotFoundError, RefusedError, UsageE
 from ..image.bulk_audit import ImageProblem
 from .claimed_batch import is_misnamed
 from .file_matching import Match, Stray
-from .image_stream import decode_entries
+from .image_stream import hash_entries
 
 if TYPE_CHECKING:
     from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -114,7 +114,7 @@ class ListMatcher:
 
     def _match_images(self, names: dict[str, str]) -> Iterator[Match]:
         entries = (Entry(name=name, read=partial(self.contents.read, name)) for name in names.values())
-        for stem, item in zip(names, decode_entries(entries, self.contents.subject_prefix), strict=True):
+        for stem, item in zip(names, hash_entries(entries, self.contents.subject_prefix), strict=True):
             member, name, image = self.members[stem], item.entry.name, item.image
             self.found.add(stem)
             digest = self._hash(name) if image is None else image.file_hash
