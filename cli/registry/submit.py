@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypedDict
 
 import click
 
+from ...consensus.base.exit_codes import ReportedError
 from ..common.declared_model_options import model_options
 from ..common.final_wait import Wait, await_final, final_wait_options
-from ..common.key_files_and_passphrases import default_key
+from ..common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
 from ..common.options import (
     ListOption,
     LongNameOption,
@@ -32,7 +34,7 @@ from ..common.submit_image_batch import (
     target_options,
 )
 from ..common.submit_options import replaces_option, title_option, verbose_receipt_option
-from ..errors import UsageError
+from ..errors import CommandError, UsageError
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.submission import public_folder_rows, receipt_lines
 from .resume_submissions import resume_all
@@ -190,7 +192,7 @@ def submit(
     if batch is None:
         resume_all(target, wait=wait, key=key, as_json=as_json, verbose=verbose)
     elif dry_run:
-        _emit_plan(_plan(batch, target, options, reading), is_uploaded=not no_objects, as_json=as_json)
+        _emit_plan(_plan(batch, key, target, options, reading), is_uploaded=not no_objects, as_json=as_json)
     else:
         options |= {"encrypt": encrypt, "wait": wait}
         _send(batch, key, target, options, reading, show=partial(_emit, as_json=as_json, verbose=verbose))
@@ -271,16 +273,40 @@ def _check_mode(
             )
 
 
-def _plan(batch: Path, target: SubmissionTarget, options: DraftOptions, reading: _Reading) -> BatchPlan:
+def _plan(
+    batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
+) -> BatchPlan:
+    from ...node.client.base.api_tokens import ask_node
+    from ...node.client.submitting.daily_quota import with_quota_warning
     from ...node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
         folder = read_folder(batch, progress, **reading)
     folder, draft = draft_batch(folder, **options)
-    plan = plan_batch(folder, draft, _genesis(target))
+    genesis = _genesis(target)
+    plan = plan_batch(folder, draft, genesis)
+    if genesis.params.max_author_day_bytes:
+        check = partial(
+            with_quota_warning,
+            plan=plan,
+            author=_author(key, target),
+            folder=folder,
+            draft=draft,
+            params=genesis.params,
+        )
+        with suppress(CommandError, OSError):  # a dry run needs no valid address or token
+            plan = ask_node(target.api, target.data_dir, check)
     for warning in plan.warnings:
         say(f"warning: {warning}")
     return plan
+
+
+def _author(key: str | None, target: SubmissionTarget) -> bytes | None:
+    """Return the public key that would sign, if there is one. A dry run needs none."""
+    with suppress(ReportedError, OSError):
+        if (name := key or usual_key(target.data_dir)) is not None:
+            return ledger_key_info(target.data_dir, name).public
+    return None
 
 
 def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:

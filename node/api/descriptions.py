@@ -12,7 +12,8 @@ from typing import Final
 _NEXT_PAGE: Final = "For the next page, pass `next_before` as `before`."
 
 OPERATIONS: Final[Mapping[str, str]] = {
-    "get_account": "The roles are those for the next block.",
+    "get_account": "The roles are those for the next block. `quota` has what is left of the key's daily quota after "
+    "its statements in the mempool, and is null if the network has none.",
     "get_roles": "Lists every role that was ever granted, with its height intervals and the key's name. "
     "`held` refers to the next block, or to the block at `height`.",
     "get_proposals": "Open proposals come first, and `pending` lists those in the mempool. Do not approve one that is "

@@ -33,6 +33,7 @@ from .base.low_level_client import NodeApi
 from .base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
+from .submitting.daily_quota import with_quota_warning
 from .submitting.outbox import Outbox
 from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
 from .submitting.shared_images import LossGuard
@@ -532,10 +533,12 @@ class AsyncNodeClient:
         terms: str | None = None,
         publish_folder: bool = False,
         attach: Sequence[str] = (),
+        author: bytes | None = None,
     ) -> BatchPlan:
         """Check images as `submit` does, and return what it would register, without registering anything.
 
-        Without `replaces`, the only request to the node is for the network's genesis file.
+        A warning says if the daily quota would hold the batch up. With `author`, the public key that will sign, it
+        counts what that key has used today. Without that and `replaces`, the node is only asked for the genesis file.
         """
         folder = await in_thread(
             load_batch,
@@ -556,7 +559,11 @@ class AsyncNodeClient:
             replaces=await self._replaced_id(replaces),
             terms=terms,
         )
-        return await in_thread(plan_batch, folder, draft, await self.api.genesis())
+        genesis = await self.api.genesis()
+        plan = await in_thread(plan_batch, folder, draft, genesis)
+        return await with_quota_warning(
+            self.api, plan, author=author, folder=folder, draft=draft, params=genesis.params
+        )
 
     async def resume(
         self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS

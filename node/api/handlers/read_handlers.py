@@ -47,7 +47,7 @@ from ..base.parameters import (
     read_uint,
     wants_bytes,
 )
-from ..views.accounts import account_view, proposals_view, roles_view
+from ..views.accounts import account_view, proposals_view, quota_view, roles_view
 from ..views.blocks import JsonObject, block_view, blocks_view
 from ..views.cached_image_lookup import image_json
 from ..views.checkpoints import checkpoints_view, links_view, other_votes_view
@@ -100,12 +100,16 @@ async def get_genesis(request: web.Request) -> web.Response:
 
 
 async def get_account(request: web.Request) -> web.Response:
-    """Handle `GET /v1/accounts/{key}`: return a key's roles and next sequence number."""
+    """Handle `GET /v1/accounts/{key}`: return a key's roles, next sequence number and daily quota."""
     key = path_hash(request, "key")
     context = context_of(request)
+    params, waiting = context.node.chain.genesis.params, context.node.pool.of_author(key)
     return await json_view(
         request,
-        lambda snapshot: account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot)),
+        lambda snapshot: {
+            **account_view(snapshot, key, pooled_sequence=context.next_sequence(key, snapshot)),
+            "quota": quota_view(snapshot, key, params, waiting),
+        },
     )
 
 

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from ....consensus.enums_and_permissions import Role
+from ....consensus.params import Params
+from ....consensus.quota import AuthorDay
 from ....consensus.state import OPEN_END, RoleEntry, role_key
+from ....consensus.statement import Statement
+from ....consensus.upgrade import blocks_of_days
 from ...proofs.key_names import names_of
 from ...store.schema import Table, prefix_stop
 from ..base.chain_snapshot import ChainSnapshot
@@ -47,6 +51,23 @@ def account_view(snapshot: ChainSnapshot, key: bytes, *, pooled_sequence: int) -
         "entries": [
             role_entry_view(role, key, entry, following) for role, entry in entries if entry.intervals
         ],
+    }
+
+
+def quota_view(
+    snapshot: ChainSnapshot, key: bytes, params: Params, waiting: Iterable[Statement]
+) -> JsonObject | None:
+    """Return what is left of a key's daily quota after its `waiting` statements, or None if the network has no quota."""
+    if not params.max_author_day_bytes:
+        return None
+    following, blocks = snapshot.height + 1, blocks_of_days(1, params.spacing_ms)
+    day, sequence = snapshot.state.author_day(key), snapshot.state.next_sequence(key)
+    if day is None or following >= day.first_height + blocks:
+        day = AuthorDay(following, 0)
+    used_bytes = day.size_bytes + sum(item.size_bytes for item in waiting if item.sequence >= sequence)
+    return {
+        "left_bytes": max(0, params.max_author_day_bytes - used_bytes),
+        "blocks_to_reset": day.first_height + blocks - following,
     }
 
 

@@ -171,6 +171,19 @@ class NodeStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DailyQuota:
+    """How many bytes a key may still add to the chain, and after how many blocks its next day begins."""
+
+    left_bytes: int
+    blocks_to_reset: int
+
+    @classmethod
+    def of(cls, value: object) -> Self:
+        fields = Fields.of("quota", value)
+        return cls(left_bytes=fields.number("left_bytes"), blocks_to_reset=fields.number("blocks_to_reset"))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
     """A key's roles and next sequence number, from `GET /v1/accounts/{public key}`."""
 
@@ -182,6 +195,8 @@ class Account:
 
     The key's statements that still wait in the node's mempool are counted.
     """
+    quota: DailyQuota | None = None
+    """None if the network has no daily quota, or the node runs release 0.8.0 or an earlier one."""
 
     @classmethod
     def of(cls, value: object) -> Self:
@@ -190,6 +205,7 @@ class Account:
             key=fields.hash("key"),
             roles=tuple(str(role) for role in fields.items("roles")),
             next_sequence=fields.number("next_sequence_with_mempool"),
+            quota=None if (quota := fields.content.get("quota")) is None else DailyQuota.of(quota),
         )
 
 

@@ -1,0 +1,113 @@
+"""Finds out, before anything is signed, whether the author's daily quota will hold a batch up."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.audit.batch_versions import version_key
+from ....consensus.statement import group_id
+from ....consensus.upgrade import blocks_of_days
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError
+from ..base.responses import DailyQuota
+from .batch_parts import clustering_details
+from .batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES, split
+from .thumbnails_and_privacy_warnings import publication_of
+
+if TYPE_CHECKING:
+    from ....consensus.params import Params
+    from ..base.low_level_client import NodeApi
+    from ..batch.batch_reader import BatchFolder
+    from .batch_splitting_and_receipts import Part
+    from .outbox import Draft
+    from .planning import BatchPlan
+
+ASK_SECONDS: Final = 5.0
+"""A warning is not worth a longer wait for the node, which a dry run does not need otherwise."""
+STAGE_OVERHEAD_BYTES: Final = 256
+"""About what a stage's statement takes besides its payload."""
+_HOUR_MS: Final = 3_600_000
+
+
+async def quota_warnings(
+    client: NodeApi, author: bytes | None, draft: Draft, parts: Sequence[Part], params: Params
+) -> list[str]:
+    """Return a warning if the parts that the node lacks do not all fit into what is left of today's quota.
+
+    Without an `author`, or if the node does not say what that key has used, the whole quota counts as left.
+    """
+    if not params.max_author_day_bytes:
+        return []
+    quota = DailyQuota(
+        left_bytes=params.max_author_day_bytes, blocks_to_reset=blocks_of_days(1, params.spacing_ms)
+    )
+    ids = {stage.label: bytes(32) for stage in draft.stages}
+    stage_bytes = sum(len(stage.payload(ids).encode()) + STAGE_OVERHEAD_BYTES for stage in draft.stages)
+    if author is not None:
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                quota = (await client.account(author)).quota or quota
+            if stage_bytes + sum(map(_size_bytes, parts)) > quota.left_bytes:
+                group = group_id(part.records_root for part in parts)
+                lacking = [
+                    part for part in parts if not await _is_registered(client, author, draft, group, part)
+                ]
+                parts, stage_bytes = lacking, stage_bytes if len(lacking) == len(parts) else 0
+    today, *later = _images_by_day(parts, quota.left_bytes - stage_bytes, params.max_author_day_bytes)
+    if not later:
+        return []
+    hours = math.ceil(quota.blocks_to_reset * params.spacing_ms / _HOUR_MS)
+    repeats = "" if len(later) == 1 else f", and then daily, {len(later)} times in all"
+    warning = (
+        f"the daily quota will hold this batch up: today this key can register {today:,} of its "
+        f"{today + sum(later):,} remaining images, and the batch cannot be fetched until it is complete. "
+        f"To register the rest, run `facechain submit --resume` in about {hours} h{repeats}"
+    )
+    return [warning]
+
+
+async def with_quota_warning(
+    client: NodeApi,
+    plan: BatchPlan,
+    *,
+    author: bytes | None,
+    folder: BatchFolder,
+    draft: Draft,
+    params: Params,
+) -> BatchPlan:
+    """Add the `quota_warnings` to the result of a dry run."""
+    parts = await in_thread(split, draft, folder.records, folder.looks, params)
+    return replace(
+        plan, warnings=(*plan.warnings, *await quota_warnings(client, author, draft, parts, params))
+    )
+
+
+def _size_bytes(part: Part) -> int:
+    return len(part.payload.encode()) + STATEMENT_OVERHEAD_BYTES
+
+
+def _images_by_day(parts: Sequence[Part], left_bytes: int, day_bytes: int) -> list[int]:
+    days = [0]
+    for part in parts:
+        if (size_bytes := _size_bytes(part)) > left_bytes:
+            days.append(0)
+            left_bytes = day_bytes
+        days[-1] += len(part.payload.records)
+        left_bytes -= size_bytes
+    return days
+
+
+async def _is_registered(client: NodeApi, author: bytes, draft: Draft, group: bytes, part: Part) -> bool:
+    for statement in await client.batches_by_root(author, part.records_root):
+        batch = (await client.statement(statement)).content.get("batch")
+        if not isinstance(batch, dict) or batch.get("group") != group.hex():
+            continue
+        is_as_public = (await publication_of(client, batch)).openness >= draft.publication.openness
+        if is_as_public and version_key(await clustering_details(client, batch)) == draft.version_key:
+            return True
+    return False
