@@ -89,7 +89,10 @@ def submit_batch_folder(
         if warn_of_model and any(PublishedModel.in_stage(stage.details) for stage in folder.stages):
             say(f"warning: {RISKS}")
         reporter = SubmissionReporter(target, progress, on_receipt)
-        return reporter.finish(_submit(folder, key, target, reporter.options, options))
+        receipt = reporter.finish(_submit(folder, key, target, reporter.options, options))
+    if reporter.failed_uploads:
+        raise reporter.failed_uploads[0]
+    return receipt
 
 
 def _submit(
@@ -207,6 +210,8 @@ class SubmissionReporter:
     ) -> None:
         self._progress, self._on_receipt = progress, on_receipt
         self._warned: set[str] = set()
+        self.failed_uploads: list[CommandError] = []
+        """The errors of the transfers that failed, with which the command must end."""
         self.options: DeliveryOptions = {
             "timeout_seconds": target.timeout,
             "on_progress": progress,
@@ -229,8 +234,13 @@ class SubmissionReporter:
 
     def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
         """Print the warnings about a submitted batch, pass its receipt to the callback, and return the receipt."""
+        if (error := receipt.upload.failure()) is not None:
+            self.failed_uploads.append(error)
+            self._fail(error, receipt)
         for warning in receipt.warnings:
             self._warn(warning)
+        if error is not None:
+            return receipt
         self._on_receipt(receipt)
         upload = receipt.upload
         if upload.failed:

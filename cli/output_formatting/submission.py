@@ -32,6 +32,8 @@ _PUBLISHED_AS: Final = {
 
 def receipt_lines(receipt: SubmissionReceipt, *, verbose: bool = False) -> list[str]:
     """Return the receipt of a batch as lines of text: in brief, or in full with `verbose` or if anything is missing."""
+    if (cause := receipt.upload.transfer_error) is not None:
+        return [f"UPLOAD FAILED: {cause}", "", *_statement_table(receipt), "", *facts(_facts(receipt))]
     if not (verbose or receipt.missing or receipt.upload.failed):
         return brief_receipt_lines(receipt, rows=[("terms", _terms(receipt))])
     return [*_statement_table(receipt), "", *facts(_facts(receipt)), *_how_to_fetch(receipt)]

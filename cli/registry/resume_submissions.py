@@ -61,6 +61,8 @@ def resume_all(
     with bars() as progress:
         reporter = SubmissionReporter(target, progress, receipts.append)
         ask_node(target.api, target.data_dir, run)
+    failures += reporter.failed_uploads
+    receipts.sort(key=lambda receipt: receipt.upload.transfer_error is None)
     content = {
         "receipts": [receipt.to_json() for receipt in receipts],
         "marked": marked,

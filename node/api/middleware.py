@@ -20,14 +20,16 @@ from ..chain.chain_writer import StorePaused
 from ..image_store.s3_bucket import StorageUnavailable
 from ..store.errors import StoreError
 from ..wire.limits import MAX_HTTP_BODY_BYTES
+from ..wire.stall_limit import sent_bytes, stall_limit
 from .auth.admin_access import token_required
 from .auth.named_tokens import Scope
 from .auth.token_file import carries_token
 from .base.error_responses import ApiProblem, problem_of, try_again
-from .base.http_caching import not_modified_or
+from .base.http_caching import not_modified_or, with_range
 from .base.image_file_storage import storage_unavailable
 from .base.lanes import Lane, in_lane
-from .base.parameters import check_query_names
+from .base.limits import WATCHED_RESPONSE_BYTES
+from .base.parameters import IS_CROWDED, check_query_names
 from .base.route_types import Access
 from .handlers.cors import set_sharing_headers
 from .handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
@@ -154,8 +156,23 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         for name, value in SECURITY_HEADERS.items():
             response.headers.setdefault(name, value)
         set_sharing_headers(request, response, context.config)
+        with_range(request, response)
     context.metrics.count(_route_name(request), response.status, time.monotonic() - started)
+    if not response.prepared and (response.content_length or 0) > WATCHED_RESPONSE_BYTES:
+        await _send_watched(request, response, context.config.read_body_seconds)
     return response
+
+
+async def _send_watched(request: web.Request, response: web.StreamResponse, seconds: float) -> None:
+    """Send a response, and drop a client that reads it too slowly. Meanwhile it takes no place in a lane."""
+    if (transport := request.transport) is None:
+        return
+    try:
+        async with stall_limit(seconds, lambda: sent_bytes(transport), by_average=True):
+            await response.prepare(request)
+            await response.write_eof()
+    except (ConnectionError, TimeoutError):
+        transport.abort()
 
 
 async def _run(request: web.Request, handler: Handler, context: ApiContext) -> web.StreamResponse:
@@ -169,6 +186,7 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
             f"this node is busy: it handles at most {context.config.requests_max} requests at a time; try "
             "again",
         )
+    request[IS_CROWDED] = lambda: 2 * context.load.by_lane[lane] > context.config.requests_max
     context.load.requests += 1
     context.load.by_lane[lane] += 1
     try:

@@ -576,7 +576,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_marked_image": record(
             handle=HEX, level=TEXT, batch=maybe(HEX), record=maybe(NUMBER), height=maybe(NUMBER), confirmations=NUMBER,
         ),
-        "put_object": record(hash=HEX, size_bytes=NUMBER),
+        "put_object": record("received_bytes", hash=HEX, size_bytes=NUMBER, received_bytes=NUMBER),
         "put_batch_labels": record(hash=HEX, size_bytes=NUMBER),
         "put_attachment": record(hash=HEX, received_bytes=NUMBER),
         "post_attachments": record(kept=NUMBER, refused=some(HEX)),

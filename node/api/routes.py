@@ -541,9 +541,13 @@ ROUTES: Final[tuple[Route, ...]] = (
         handler=write.put_object,
         summary="Upload an image of a registered or pending batch, encrypted if the batch is private",
         access=Access.WRITE,
+        query=(
+            Query(name="offset", about="with `size`: position of the piece", maximum=ATTACHMENT_BYTES_MAX),
+            Query(name="size", about="with `offset`: size of the whole file", maximum=ATTACHMENT_BYTES_MAX),
+        ),
         takes=(OCTETS,),
         statuses=(200, 201),
-        errors=(403, 404, 408, 410, 413, 422, 507),
+        errors=(403, 404, 408, 409, 410, 413, 422, 507),
     ),
     Route(
         method="POST",

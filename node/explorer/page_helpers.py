@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 import shlex
 from collections.abc import Awaitable, Callable
@@ -14,7 +13,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from ..api.base.error_responses import ApiProblem, bad_request
-from ..api.base.parameters import late_body
+from ..api.base.parameters import receiving_body
 from ..api.handlers.data_set_handlers import link_to, public_address
 from ..api.handlers.server_config_and_context import context_of
 from ..api.views.node_status import live_status
@@ -103,10 +102,8 @@ async def uploaded_files(request: web.Request) -> dict[str, bytes]:
     if request.content_type != "multipart/form-data":
         raise bad_request("form", expected="multipart/form-data", got=request.content_type)
     try:
-        async with asyncio.timeout(seconds):
+        async with receiving_body(request, seconds):
             form = await request.post()
-    except TimeoutError:
-        raise late_body(seconds) from None
     except web.HTTPRequestEntityTooLarge:
         raise ApiProblem(
             413, "oversized", f"the upload is larger than the limit of {MAX_HTTP_BODY_BYTES} bytes"

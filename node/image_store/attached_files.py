@@ -228,6 +228,21 @@ class AttachedFiles:
                 partial.rename(self.path(batch, file.digest))
         self.acknowledge(batch, (file.digest,))
 
+    def take_pieces(self, batch: bytes, digest: bytes, size_bytes: int) -> bytes:
+        """Return the beginning of an unfinished upload, and delete that upload."""
+        data = b""
+        with self._assembling:
+            with suppress(FileNotFoundError), self._partial(batch, digest).open("rb") as file:
+                data = file.read(size_bytes)
+            self.remove_files(batch, (digest,))
+        return data
+
+    def remove_unfinished_images(self, digests: Iterable[bytes]) -> None:
+        """Delete the pieces that have arrived of these images."""
+        self.remove(
+            folder for folder in map(unfinished_image, digests) if (self.root / folder.hex()).is_dir()
+        )
+
     def share(self, source: bytes, batch: bytes, digest: bytes) -> bool:
         """Give a batch the file of the batch `source`, and return whether that worked. Call `acknowledge` afterwards."""
         if self.check(source, digest):
@@ -293,6 +308,11 @@ class AttachedFiles:
     def _count(self, size_bytes: int) -> None:
         self.size_bytes = max(self.size_bytes + size_bytes, 0)
         self.changes += 1
+
+
+def unfinished_image(digest: bytes) -> bytes:
+    """Return the id under which the pieces of an image wait. No batch has it, so abandoned pieces are swept."""
+    return hashlib.sha256(b"unfinished image" + digest).digest()
 
 
 def has_hash(path: Path, digest: bytes) -> bool:

@@ -316,6 +316,7 @@ class UploadedFiles(HashedFiles):
         call therefore works while the bucket is unavailable.
         """
         digests = list(digests)
+        self.attached.remove_unfinished_images(digests)
         with self._lock:
             self.listed.forget(digests)  # first, so that no crash makes a deleted file count as lost
             removed = sum(map(self._remove_local, digests))

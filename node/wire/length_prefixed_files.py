@@ -40,3 +40,16 @@ def split_objects(body: bytes, *, max_objects: int, max_bytes: int) -> list[byte
         files.append(body[start : start + length])
         position = start + length
     return files
+
+
+def split_cut_objects(body: bytes, *, max_objects: int) -> tuple[list[bytes], bytes]:
+    """Return the whole files of a body that was cut off, and the beginning of the next one."""
+    files: list[bytes] = []
+    start = LENGTH_BYTES
+    while len(files) < max_objects:
+        end = start + int.from_bytes(body[start - LENGTH_BYTES : start], "big")
+        if end > len(body):
+            break
+        files.append(body[start:end])
+        start = end + LENGTH_BYTES
+    return files, body[start:]

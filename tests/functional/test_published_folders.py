@@ -52,10 +52,10 @@ def _in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def publish(capsys, files=SET, *options):
+def publish(capsys, files=SET, *options, code=0):
     write_tree("ours", files)
     masks = ("--attach", "masks") if "masks/1.png" in files else ()
-    return output(capsys, *SUBMIT, "--publish-folder", *masks, *options)
+    return output(capsys, *SUBMIT, "--publish-folder", *masks, *options, code=code)
 
 
 def fetch(capsys, receipt, out="theirs", *options, code=0):
@@ -322,7 +322,9 @@ def test_large_attachment_continues_in_both_directions(capsys, monkeypatch, is_d
     files = SET | {"large": LARGE}
     expected = [number * PIECE_BYTES for number in (0, 1, 1, 2, *((0, 1, 2) if is_damaged else ()))]
     sent = spy(monkeypatch, "put_attachment_piece", fail_at=2)
-    receipt = publish(capsys, files)
+    for name in ("FIRST_UPLOAD_BYTES", "UPLOAD_BYTES_MIN"):
+        monkeypatch.setattr(f"facechain.node.client.base.node_requests.{name}", PIECE_BYTES)
+    receipt = publish(capsys, files, code=UnreachableError.exit_code)
     assert receipt["objects"]["attachments_failed"]
     if is_damaged:
         next(Path("objects").rglob("*.part")).write_bytes(bytes(PIECE_BYTES))

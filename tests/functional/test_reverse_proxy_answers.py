@@ -112,14 +112,11 @@ def test_a_password_is_sent_but_never_printed(
     assert [str(item).split()[0] for item in proxy.credentials] == ["Basic"] * (code == 4)
 
 
-def test_proxy_variables_are_named_as_unsupported(
-    proxy: Proxy, monkeypatch: pytest.MonkeyPatch, capsys: Capture
-) -> None:
+def test_http_proxy_is_not_used(proxy: Proxy, monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
     (port,) = free_ports(1)
     monkeypatch.setenv("HTTP_PROXY", f"http://name:s3cret@{proxy.address}")
     assert run(["audit", HASH, "--api", f"http://name:s3cret@127.0.0.1:{port}"]) == 4
     printed = capsys.readouterr().err
-    assert "proxy variables are not supported" in printed
-    assert "HTTP_PROXY" in printed
+    assert "Connection refused" in printed
     assert "s3cret" not in printed
     assert proxy.credentials == []

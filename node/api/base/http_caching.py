@@ -1,10 +1,11 @@
-"""Implements HTTP caching with ETags and 304 Not Modified responses (RFC 9110, section 13.1.2).
+"""Implements HTTP caching with ETags and 304 Not Modified responses (RFC 9110, section 13.1.2), and resumed downloads.
 
 A response that sets no Cache-Control header gets `no-store` from `context.SECURITY_HEADERS`.
 """
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from aiohttp import web
@@ -18,13 +19,15 @@ REVALIDATE: Final = "private, no-cache"
 """Cache-Control value that lets only the client cache a response, and makes it revalidate the ETag each time."""
 
 _TAG_BYTES: Final = 16
+_RESUMABLE_BYTES: Final = 2**16
+_REST: Final = re.compile(r"bytes=([0-9]{1,12})-")
 
 
 def with_etag(response: web.Response) -> web.Response:
     """Add an ETag derived from the body to a response, and require clients to revalidate it."""
     body = response.body
     if isinstance(body, bytes):
-        response.headers["ETag"] = f'"{sha256(body)[:_TAG_BYTES].hex()}"'
+        response.headers["ETag"] = _tag_of(body)
         response.headers["Cache-Control"] = REVALIDATE
     return response
 
@@ -40,3 +43,31 @@ def not_modified_or(request: web.Request, response: web.StreamResponse) -> web.S
     return web.Response(
         status=304, headers={name: response.headers[name] for name in ("ETag", "Cache-Control")}
     )
+
+
+def with_range(request: web.Request, response: web.StreamResponse) -> None:
+    """Let a client continue a large download: cut the body to `Range: bytes=N-`, unless If-Range names another ETag.
+
+    Other forms of Range get the whole body, as RFC 9110 allows.
+    """
+    body = response.body if isinstance(response, web.Response) else None
+    if request.method != "GET" or response.status != web.HTTPOk.status_code:
+        return
+    if not isinstance(response, web.Response) or not isinstance(body, bytes) or len(body) < _RESUMABLE_BYTES:
+        return
+    if "ETag" not in response.headers:
+        response.headers["ETag"] = _tag_of(body)
+    tag, asked = response.headers["ETag"], _REST.fullmatch(request.headers.get("Range", ""))
+    if asked and (start := int(asked[1])) < len(body) and request.headers.get("If-Range", tag) == tag:
+        response.set_status(web.HTTPPartialContent.status_code)
+        response.headers["Content-Range"] = f"bytes {start}-{len(body) - 1}/{len(body)}"
+        response.body = body[start:]
+
+
+def named_by(digest: bytes) -> dict[str, str]:
+    """Return the headers for content that a known hash identifies, and that no cache may keep."""
+    return {"ETag": f'"{digest.hex()}"', "Cache-Control": "no-store"}
+
+
+def _tag_of(body: bytes) -> str:
+    return f'"{sha256(body)[:_TAG_BYTES].hex()}"'

@@ -22,6 +22,7 @@ from ....media.dataset.attachments import RecordedFile
 from ....media.formats.identification import format_of
 from ....media.pixels.frames import check_image, is_intact_png
 from ....media.system.resources import usable_cores
+from ...image_store.attached_files import WrongContentError, unfinished_image
 from ...image_store.fetched_cache import FetchedImages
 from ...image_store.operator_hidden import HiddenImages
 from ...image_store.regenerated_portraits import RegeneratedPortraits
@@ -333,15 +334,40 @@ class ImageFileStore:
         stored.acknowledge(batch, files.keys() - new.keys())
         return len(new)
 
-    def keep_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
-        """Store a piece of an attached file, if the rest of it fits too. Raises WrongContentError."""
+    def put_piece(self, file: RecordedFile, offset: int, data: bytes) -> int:
+        """Store a piece of an image, and return how much of it is here. The last piece does what `put` does."""
+        pieces, folder = self.files.attached, unfinished_image(file.digest)
+        if self.uploaded([file.digest]):
+            return file.size_bytes
+        if not data:
+            return pieces.received_bytes(folder, file)
+        if offset + len(data) < file.size_bytes:
+            self.files.wait_for_totals()
+            self.keep_piece(folder, file, offset, data, what="an image")
+        else:
+            self._check_offset(folder, file, offset)
+            self.put(file.digest, pieces.take_pieces(folder, file.digest, offset) + data)
+        return offset + len(data)
+
+    def keep_piece(
+        self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, what: str = "an attachment"
+    ) -> None:
+        """Store a piece of an attached file, if the rest of it fits too."""
+        with self._reserved(file.size_bytes - self._check_offset(batch, file, offset), what):
+            try:
+                self.files.attached.add_piece(batch, file, offset, data)
+            except WrongContentError:
+                text = "the pieces do not give the file with this hash, and were deleted; send it again from its start"
+                raise ApiProblem(422, "object-mismatch", text, expected=file.digest.hex()) from None
+
+    def _check_offset(self, batch: bytes, file: RecordedFile, offset: int) -> int:
+        """Return how much of a file has arrived. Raise `ApiProblem` 409 if a piece at `offset` would leave a gap."""
         if offset > (received := self.files.attached.received_bytes(batch, file)):
             text = (
                 f"this node has {received:,} bytes of the file, so the upload cannot continue at {offset:,}"
             )
             raise ApiProblem(409, "wrong-offset", text, expected=received, got=offset)
-        with self._reserved(file.size_bytes - received, "an attachment"):
-            self.files.attached.add_piece(batch, file, offset, data)
+        return received
 
     @contextmanager
     def _reserved(self, size: int, what: str) -> Iterator[None]:

@@ -149,7 +149,10 @@ BUCKET_WRITES_AT_ONCE: Final = 8
 """Maximum number of files from one request that are written to an S3 bucket in parallel."""
 
 READ_BODY_SECONDS: Final = 30.0
-"""Time allowed for the whole body of a request to arrive."""
+"""How long the body of a request may stall. One that makes progress has no time limit; see `stall_limit`."""
+
+WATCHED_RESPONSE_BYTES: Final = 2**16
+"""A larger response is dropped if its reader stays below the lowest rate, because it takes the node's memory."""
 
 IDLE_SECONDS: Final = 20.0
 """Time allowed for a request line and its headers to arrive, on a new or a keep-alive connection."""

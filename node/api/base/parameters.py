@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from typing import Any
 
 from aiohttp import web
 
+from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, stall_limit
 from .error_responses import ApiProblem, bad_request
 from .limits import RETRY_AFTER_SECONDS
 
+IS_CROWDED: web.RequestKey[Callable[[], bool]] = web.RequestKey("is_crowded")
+"""Says whether more than half of the places in the request's lane are taken."""
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
 PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})
@@ -153,13 +156,24 @@ def check_media_type(request: web.Request, *known: str) -> None:
         )
 
 
-async def read_body(request: web.Request, seconds: float) -> bytes:
-    """Read the whole request body. The request fails with 408 after `seconds`, or with 413 if it is too large."""
+@asynccontextmanager
+async def receiving_body(request: web.Request, seconds: float) -> AsyncIterator[None]:
+    """Raise 408 in the block if the body stalls for `seconds`, or stays below the lowest rate.
+
+    While the server is crowded, progress earns no time, so slow senders cannot keep its places.
+    """
+    is_crowded = request.get(IS_CROWDED, lambda: False)
     try:
-        async with asyncio.timeout(seconds):
-            return await request.read()
+        async with stall_limit(seconds, lambda: 0 if is_crowded() else request.content.total_bytes):
+            yield
     except TimeoutError:
         raise late_body(seconds) from None
+
+
+async def read_body(request: web.Request, seconds: float) -> bytes:
+    """Read the whole request body. It fails as `receiving_body` says, or with 413 if it is too large."""
+    async with receiving_body(request, seconds):
+        return await request.read()
 
 
 async def read_fields(
@@ -184,7 +198,8 @@ def late_body(seconds: float) -> ApiProblem:
     return ApiProblem(
         408,
         "request-timeout",
-        f"the request body did not arrive within {seconds:g} s; send it again",
+        f"the upload stalled for {seconds:g} s, or was too slow: this node needs {LOWEST_BYTES_PER_SECOND // 1024} KiB a second, "
+        "and more while it is crowded; send it again",
         expected=seconds,
         headers={"Connection": "close", "Retry-After": str(RETRY_AFTER_SECONDS)},
     )

@@ -20,17 +20,17 @@ from ....media.dataset.attachments import (
 )
 from ....media.dataset.layout import PUBLISHED_LABELS_FILE
 from ....media.dataset.published_labels import FILE_BYTES_MAX
-from ....media.files.file_sources import HEAD_BYTES
 from ....media.formats.identification import format_of
-from ...image_store.attached_files import WrongContentError
 from ...wire.length_prefixed_files import join_objects, split_objects
 from ..base.error_responses import ApiProblem, bad_request
-from ..base.parameters import optional_uint, path_hash, query_uint, read_body, read_hashes
+from ..base.http_caching import named_by
+from ..base.parameters import optional_uint, path_hash, read_body, read_hashes
 from .attachment_access import AttachmentAccess
 from .batch_downloads import send_large_file
 from .bulk_uploads import OCTETS
 from .folder_archive import checked_pieces
 from .server_config_and_context import context_of
+from .uploaded_pieces import read_piece
 
 _DOWNLOAD: Final = {"Content-Disposition": "attachment"}
 
@@ -44,7 +44,7 @@ async def get_batch_labels(request: web.Request) -> web.Response:
     if data is None:
         raise access.lacking("the labels")
     headers = {"Content-Disposition": f'attachment; filename="{PUBLISHED_LABELS_FILE}"'}
-    return web.Response(body=data, content_type=OCTETS, headers=headers)
+    return web.Response(body=data, content_type=OCTETS, headers=headers | named_by(digest))
 
 
 async def put_batch_labels(request: web.Request) -> web.Response:
@@ -82,7 +82,7 @@ async def get_attachment(request: web.Request) -> web.StreamResponse:
         raise access.lacking("this attachment")
     if offset is None and len(data) == PIECE_BYTES:
         return await send_large_file(request, checked_pieces(stored, batch, digest))
-    return web.Response(body=data, content_type=OCTETS, headers=_DOWNLOAD)
+    return web.Response(body=data, content_type=OCTETS, headers=_DOWNLOAD | named_by(digest))
 
 
 async def post_download_attachments(request: web.Request) -> web.Response:
@@ -143,24 +143,13 @@ async def post_attachments(request: web.Request) -> web.Response:
 
 async def put_attachment(request: web.Request) -> web.Response:
     """Handle `PUT /v1/batches/{id}/attachments/{hash}`: store one piece of a file."""
-    data, offset = await _body(request), query_uint(request, "offset", 0, maximum=ATTACHMENT_BYTES_MAX)
-    size_bytes = query_uint(request, "size", len(data), maximum=ATTACHMENT_BYTES_MAX)
-    file, end = RecordedFile(digest=path_hash(request, "hash"), size_bytes=size_bytes), offset + len(data)
-    # The first piece shows whether the file is an image, so no later one may change its beginning.
-    if not data or end > size_bytes or end < min(size_bytes, HEAD_BYTES) or 0 < offset < HEAD_BYTES:
-        expected = f"a piece within the file, with all or none of its first {HEAD_BYTES} bytes"
-        raise bad_request("body", expected=expected, got=f"bytes {offset} to {end}")
+    data = await _body(request)
+    file, offset = read_piece(request, data)
     access = await AttachmentAccess.of(request)
     await access.check_wanted([file])
     await access.check_not_refused(file.digest, b"" if offset else data)
-    try:
-        await access.store(lambda: access.objects.keep_piece(access.batch.id, file, offset, data), len(data))
-    except WrongContentError:
-        text = (
-            "the pieces do not give the file with this hash, and were deleted; send it again from its start"
-        )
-        raise ApiProblem(422, "object-mismatch", text, expected=file.digest.hex()) from None
-    return web.json_response({"hash": file.digest.hex(), "received_bytes": end})
+    await access.store(lambda: access.objects.keep_piece(access.batch.id, file, offset, data), len(data))
+    return web.json_response({"hash": file.digest.hex(), "received_bytes": offset + len(data)})
 
 
 async def _body(request: web.Request) -> bytes:

@@ -23,6 +23,7 @@ from ..views.statements import receipt_of
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of, pooled_batch_holds
 from .upload_policy import UploadPolicy, waiting_batches
+from .uploaded_pieces import put_image_piece
 
 ONE: Final = "application/octet-stream"
 MANY: Final = "application/x-facechain-statements"
@@ -198,6 +199,8 @@ async def put_object(request: web.Request) -> web.Response:
     The file must be registered in a batch on the chain or in the mempool. If that batch is private, the file
     must be encrypted.
     """
+    if "offset" in request.query and "size" in request.query:
+        return await put_image_piece(request)
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
     announced = request.content_length or 0
@@ -205,8 +208,7 @@ async def put_object(request: web.Request) -> web.Response:
         objects.check_size(announced)
     # aiohttp refuses a body of exactly its limit.
     limit = max(objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES)
-    seconds = context.config.read_body_seconds * limit / MAX_HTTP_BODY_BYTES
-    data = await read_body(request.clone(client_max_size=limit), seconds)
+    data = await read_body(request.clone(client_max_size=limit), context.config.read_body_seconds)
     waiting = waiting_batches(context)
 
     def check(snapshot: ChainSnapshot) -> None:

@@ -10,10 +10,10 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequen
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Self
 from urllib.parse import quote
 
-from .errors import CheckFailedError, NotFoundError, RefusedError
+from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep
 from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession, NotANode
@@ -30,6 +30,7 @@ from .responses import (
     StatementStatus,
     Upgrades,
 )
+from .retries import PROGRESS_BYTES, Download
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -42,7 +43,7 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.5
 LOOK_UPS_PER_REQUEST: Final = 1_000
-HASHES_PER_REQUEST: Final = 2**18
+HASHES_PER_REQUEST: Final = 2**13
 
 
 class NodeApi(NodeSession):
@@ -52,6 +53,15 @@ class NodeApi(NodeSession):
     def last_accepted(self) -> dict[bytes, tuple[int, bytes]]:
         """For each author, the sequence number and id of the last statement that the node accepted from this client."""
         return {}
+
+    def persistent(self) -> Self:
+        """Return a view of this open client that repeats a request after the line has dropped or stalled.
+
+        Statements and files are not sent again, because their sender must first ask what has arrived.
+        """
+        view = super().persistent()
+        view.last_accepted = self.last_accepted
+        return view
 
     async def status(self) -> NodeStatus:
         """Return the node's network, tip and synchronisation state."""
@@ -109,7 +119,7 @@ class NodeApi(NodeSession):
 
     async def submit(self, statement: Statement) -> StatementStatus:
         """Send a signed statement to the node. If it breaks a rule, raise NodeRefused with that rule's code."""
-        answer = await self._request("POST", "/v1/statements", body=statement.encode(), content_type=OCTETS)
+        answer = await self._upload("POST", "/v1/statements", statement.encode())
         status = StatementStatus.of(answer)
         if status.id != statement.id:
             raise AnswerError("statement: id", expected=statement.id.hex(), got=status.id.hex())
@@ -406,16 +416,35 @@ class NodeApi(NodeSession):
         The list may end early: ask again for the rest. It is empty if the request is refused, as by a node up to
         release 0.5.0 or a proxy that allows only GET. Use `image_object` then.
         """
-        from ...wire.length_prefixed_files import split_objects
-
         try:
-            content = await self._request(
-                "POST", "/v1/objects/download", body=b"".join(digests), content_type=OCTETS, octets=True
-            )
+            return await self._download_files("/v1/objects", digests)
         except (RefusedError, NotFoundError, NotANode):
             return []
-        with _decoding("objects"):
-            return split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
+
+    async def _download_files(
+        self, path: str, digests: Sequence[bytes], query: Mapping[str, str] | None = None
+    ) -> list[bytes]:
+        """Download files in bulk. After a drop, return those that have arrived, or finish the first one by itself."""
+        from ...wire.length_prefixed_files import split_cut_objects, split_objects
+
+        retries, download = self.retries(), Download()
+        ask = partial(self._request, "POST", f"{path}/download", content_type=OCTETS, octets=True)
+        while not download.has_advanced():
+            try:
+                content = await ask(body=b"".join(digests), download=download, is_repeated=False)
+            except ClientError as error:
+                if len(download.content) >= PROGRESS_BYTES:
+                    retries.reset()
+                await retries.pause_or_raise(error)
+            else:
+                with _decoding(path.rpartition("/")[2]):
+                    return split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
+        files, start = split_cut_objects(bytes(download.content), max_objects=len(digests))
+        if files:
+            return files
+        name = digests[0].hex()
+        rest = Download(start, f'"{name}"')
+        return [await self._request("GET", f"{path}/{name}", query=query, octets=True, download=rest)]
 
     async def batch_labels(self, batch: bytes) -> bytes:
         """Download the file of labels that a batch's author has published, unverified. `batch` is a part's id.
@@ -440,14 +469,12 @@ class NodeApi(NodeSession):
 
     async def attachments(self, batch: bytes, digests: Sequence[bytes]) -> list[bytes]:
         """Download up to 1,024 attachments of 4 MiB in all, unverified. One that the node lacks is empty."""
-        from ...wire.length_prefixed_files import split_objects
-
-        path, files = f"/v1/batches/{batch.hex()}/attachments/download", list[bytes]()
-        with suppress(NotANode), _decoding("attachments"):  # a proxy may allow only GET
-            content = await self._request(
-                "POST", path, body=b"".join(digests), content_type=OCTETS, octets=True
-            )
-            files = split_objects(content, max_objects=len(digests), max_bytes=MAX_ANSWER_BYTES)
+        path, files = f"/v1/batches/{batch.hex()}/attachments", list[bytes]()
+        with suppress(NotANode):  # a proxy may allow only GET
+            while rest := digests[len(files) :]:
+                files += (sent := await self._download_files(path, rest, {"offset": "0"}))
+                if not sent or sum(map(len, files)) > MAX_ANSWER_BYTES:
+                    break
         for digest in digests[len(files) :]:
             try:
                 files.append(await self.attachment_piece(batch, digest, 0))
@@ -480,14 +507,14 @@ class NodeApi(NodeSession):
         from ...wire.length_prefixed_files import join_objects
 
         path = f"/v1/batches/{batch.hex()}/attachments"
-        answer = await self._request("POST", path, body=join_objects(files), content_type=OCTETS)
+        answer = await self._upload("POST", path, join_objects(files))
         return Fields.of("attachments", answer).hashes("refused")
 
     async def put_attachment_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
         """Upload the next piece of a file list or an attachment for a batch's first part."""
         path = f"/v1/batches/{batch.hex()}/attachments/{file.digest.hex()}"
         query = {"offset": str(offset), "size": str(file.size_bytes)}
-        await self._request("PUT", path, query=query, body=data, content_type=OCTETS)
+        await self._upload("PUT", path, data, query)
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
@@ -512,7 +539,23 @@ class NodeApi(NodeSession):
 
     async def put_object(self, digest: bytes, data: bytes) -> None:
         """Upload one image file of a public batch. `digest` is its file hash."""
-        await self._request("PUT", f"/v1/objects/{digest.hex()}", body=data, content_type=OCTETS)
+        await self._upload("PUT", f"/v1/objects/{digest.hex()}", data)
+
+    async def put_object_piece(self, file: RecordedFile, offset: int, data: bytes) -> None:
+        """Upload the next piece of an image file. Ask `received_object_bytes` first."""
+        query = {"offset": str(offset), "size": str(file.size_bytes)}
+        await self._upload("PUT", f"/v1/objects/{file.digest.hex()}", data, query)
+
+    async def received_object_bytes(self, file: RecordedFile) -> int | None:
+        """Return how much the node has of an image file. A node up to release 0.8.0 takes no pieces, and gives None."""
+        path, query = f"/v1/objects/{file.digest.hex()}", {"offset": "0", "size": str(file.size_bytes)}
+        try:
+            answer = await self._request("PUT", path, query=query, body=b"", content_type=OCTETS)
+        except NodeRefused as error:
+            if error.code in {"object-mismatch", "bad-request", "not-registered"}:
+                return None
+            raise
+        return Fields.of("object", answer).number("received_bytes")
 
     async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes] | None:
         """Ask which of the image files with these hashes the node lacks, and return the hashes of those.
@@ -539,7 +582,7 @@ class NodeApi(NodeSession):
         """Upload several image files of public batches. If one is refused, the node keeps those before it."""
         from ...wire.length_prefixed_files import join_objects
 
-        await self._request("POST", "/v1/objects", body=join_objects(files), content_type=OCTETS)
+        await self._upload("POST", "/v1/objects", join_objects(files))
 
     async def put_references(self, key: LedgerKey, references: Mapping[bytes, bytes]) -> int:
         """Upload thumbnails of images whose files stay unpublished, so that the node can confirm visual matches.
@@ -582,6 +625,13 @@ class NodeApi(NodeSession):
     async def sealed_header(self, block_hash: bytes) -> bytes:
         """Return the 224-byte signed header of a block."""
         return await self._download(f"/v1/headers/{block_hash.hex()}")
+
+    async def _upload(
+        self, method: str, path: str, body: bytes, query: Mapping[str, str] | None = None
+    ) -> Any:
+        return await self._request(
+            method, path, query=query, body=body, content_type=OCTETS, is_repeated=False
+        )
 
     async def _download(self, path: str, query: Mapping[str, str] | None = None) -> bytes:
         content: bytes = await self._request("GET", path, query=query, octets=True)

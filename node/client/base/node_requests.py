@@ -8,18 +8,22 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
-import re
-import ssl
 import time
-from collections.abc import AsyncGenerator, Iterator, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from copy import copy
+from functools import partial
+from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from ...wire.stall_limit import stall_limit
+from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
+from .connection_errors import is_dropped as is_dropped  # noqa: PLC0414 - released here
+from .connection_errors import unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
 from .responses import AnswerError
+from .retries import CallerTimeout, Download, LineState, RequestSize, Retries, is_line_failure
 
 if TYPE_CHECKING:
     from .transport import HttpResponse, HttpTransport
@@ -28,15 +32,18 @@ TOKEN_VARIABLE: Final = "FACECHAIN_API_TOKEN"  # noqa: S105 - the name of a vari
 ADMIN_TOKEN_VARIABLE: Final = "FACECHAIN_ADMIN_TOKEN"  # noqa: S105 - the name of a variable
 ADMIN_CODE: Final = "admin-token-required"
 TOKEN_CODE: Final = "token-required"  # noqa: S105 - the code of an error
-START_THE_NODE: Final = "start the node or check the address"
 CONNECT_SECONDS: Final = 5.0
 REQUEST_SECONDS: Final = 60.0
+"""How long a request may stall. One that makes progress has no time limit; see `stall_limit`."""
+FIRST_UPLOAD_BYTES: Final = 2**18
+UPLOAD_BYTES_MIN: Final = 2**14
+UPLOAD_BYTES_MAX: Final = 2**23
 EVENT_SECONDS: Final = 45.0
 """An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
-DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0)
-"""The pauses after which a persistent session repeats a request whose connection was dropped. Then it gives up."""
+DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
+"""The pauses after which a persistent session repeats a request that makes no progress. Then it gives up."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
@@ -48,11 +55,9 @@ LOCATION_CHARACTERS: Final = 200
 """How much of a redirect's target URL is quoted in the error."""
 OCTETS: Final = "application/octet-stream"
 
-_ERROR_NUMBER: Final = re.compile(r"\[Errno (\d+)\]")
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
 _BUSY: Final = frozenset({_TOO_MANY, 502, _UNAVAILABLE, 504})
 """The statuses that a reverse proxy returns while it limits requests or cannot reach the node."""
-_PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
 
 
 class NodeRefused(RefusedError):
@@ -100,11 +105,13 @@ class NodeSession:
         api: str,
         *,
         token: str | None = None,
-        request_seconds: float = REQUEST_SECONDS,
+        request_seconds: float | None = None,
         patience_seconds: float = 0.0,
         proxy_patience_seconds: float = 0.0,
     ) -> None:
         """Set up requests to the node whose base URL is `api`. Raise UsageError if the URL is invalid.
+
+        A request fails if it stalls for a minute. If `request_seconds` is given, that limits its whole length instead.
 
         A busy node answers with a `Retry-After` header, and the request is then retried for up to
         `patience_seconds`. If that answer comes from a reverse proxy instead, the limit is the larger of
@@ -118,6 +125,8 @@ class NodeSession:
         self._patience_seconds = patience_seconds
         self._proxy_patience_seconds = max(patience_seconds, proxy_patience_seconds)
         self._transport: HttpTransport | None = None
+        self._line = LineState()
+        self.upload_size = RequestSize(FIRST_UPLOAD_BYTES, least=UPLOAD_BYTES_MIN, most=UPLOAD_BYTES_MAX)
 
     async def __aenter__(self) -> Self:
         from .transport import HttpTransport
@@ -130,10 +139,23 @@ class NodeSession:
             await self._transport.close()
 
     def persistent(self) -> Self:
-        """Return a view of this open session that repeats a request whose connection was dropped. Only read with it."""
+        """Return a view of this open session that repeats a request after the line has dropped or stalled.
+
+        Use it only for requests that may arrive twice.
+        """
         view = copy(self)
         view._drop_delays_seconds = DROP_DELAYS_SECONDS  # noqa: SLF001 - a copy of this object
         return view
+
+    def persistent_for(self, seconds: float) -> Self:
+        """Return a `persistent` view whose pauses for one request add up to less than `seconds`."""
+        view, count = self.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
+        view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - a copy of this object
+        return view
+
+    def retries(self) -> Retries:
+        """Return the repetitions for one transfer. There are none unless the session is persistent."""
+        return Retries(self._line, self._drop_delays_seconds)
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
@@ -188,36 +210,65 @@ class NodeSession:
         body: bytes | None = None,
         content_type: str | None = None,
         octets: bool = False,
+        download: Download | None = None,
+        is_repeated: bool = True,
     ) -> Any:
-        """Send a request, retrying after `Retry-After`. Return the parsed JSON, or the raw body if `octets` is true."""
+        """Send a request, and return the parsed JSON, or the raw body if `octets` is true.
+
+        It is sent again after `Retry-After`. A persistent session also repeats it after a failure of the line, unless
+        the caller does that and turns `is_repeated` off. Every session continues a GET that was well under way.
+        """
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
-        clock = asyncio.get_running_loop().time
-        started, delays = clock(), iter(self._drop_delays_seconds)
+        clock, download = asyncio.get_running_loop().time, download or Download()
+        started, retries = clock(), self.retries()
+        send = partial(self._send, method, path, media, query=query, body=body, content_type=content_type)
         while True:
             try:
-                with self._connection_errors():
-                    async with (
-                        asyncio.timeout(self._request_seconds),
-                        self._send(
-                            method, path, media, query=query, body=body, content_type=content_type
-                        ) as answer,
-                    ):
-                        await self._check(answer, request)
-                        content = await _read(self.api + path, answer)
-                return content if octets else read_answer(request, answer.status, answer.headers, content)
-            except (NodeBusy, NodeRefused) as error:
-                if error.retry_after_seconds is None:
+                content = await self._exchange(request, send, download)
+                return content if octets else read_answer(request, _OK, {}, content)
+            except ClientError as error:
+                if method == "GET" and download.has_advanced():
+                    retries = Retries(self._line, DROP_DELAYS_SECONDS)
+                if not (is_line_failure(error) and retries.delays_seconds):
+                    await self._wait_as_told(error, clock() - started)
+                elif is_repeated:
+                    await retries.pause_or_raise(error)
+                    started = clock()
+                else:
                     raise
-                seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
-                patience = (
-                    self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
-                )
-                if clock() + seconds > started + patience:
-                    raise
-            except UnreachableError as error:
-                if not is_dropped(error) or (seconds := next(delays, -1.0)) < 0:
-                    raise
-            await asyncio.sleep(seconds)
+
+    async def _exchange(
+        self, request: str, send: Callable[..., AbstractAsyncContextManager[HttpResponse]], download: Download
+    ) -> bytes:
+        """Send a request once, and return the whole body of its successful response."""
+        limit, stall_seconds = asyncio.timeout(self._request_seconds), self._stall_seconds
+        with self._connection_errors():
+            try:
+                async with limit, send(more=download.range_headers(), stall_seconds=stall_seconds) as answer:
+                    self._line.has_answered, self._line.is_interrupted = True, False
+                    await self._check(answer, request)
+                    download.on_response(answer.status, answer.headers)
+                    return await _read(request, answer, download.content, stall_seconds)
+            except OSError:
+                if limit.expired():
+                    raise CallerTimeout from None
+                if self._transport is not None:  # the idle connections may have died silently too
+                    await self._transport.close()
+                raise
+
+    @property
+    def _stall_seconds(self) -> float | None:
+        return REQUEST_SECONDS if self._request_seconds is None else None
+
+    async def _wait_as_told(self, error: ClientError, waited_seconds: float) -> None:
+        """Wait for the time in `Retry-After`. Raise `error` if it has none, or if the patience does not last."""
+        if not isinstance(error, NodeBusy | NodeRefused) or error.retry_after_seconds is None:
+            raise error
+        seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
+        patience = self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
+        if waited_seconds + seconds > patience:
+            raise error
+        await asyncio.sleep(seconds)
 
     async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
         """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
@@ -235,20 +286,25 @@ class NodeSession:
         query: Mapping[str, str] | None,
         body: bytes | None = None,
         content_type: str | None = None,
+        more: Mapping[str, str] | None = None,
+        stall_seconds: float | None = None,
     ) -> AbstractAsyncContextManager[HttpResponse]:
         if self._transport is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
-        headers = {"Accept": media}
+        headers = {"Accept": media, **(more or {})}
         if content_type is not None:
             headers["Content-Type"] = content_type
         if self._token is not None:
             headers["Authorization"] = f"Bearer {self._token}"
-        return self._transport.ask(method, path, headers=headers, query=query, body=body)
+        return self._transport.ask(
+            method, path, headers=headers, query=query, body=body, stall_seconds=stall_seconds
+        )
 
     async def _check(self, answer: HttpResponse, request: str) -> None:
         """Raise the matching ClientError unless the response has a 2xx status."""
         if not _is_success(answer.status):
-            raise _response_error(request, answer.status, answer.headers, await _read(request, answer))
+            content = await _read(request, answer, bytearray(), self._stall_seconds)
+            raise _response_error(request, answer.status, answer.headers, content)
 
     @contextmanager
     def _connection_errors(self) -> Iterator[None]:
@@ -258,27 +314,16 @@ class NodeSession:
         try:
             yield
         except (ProtocolError, OSError) as error:
-            raise UnreachableError(
-                f"could not reach the node at {self.api}: {_reason(error)}{_proxy_note()}",
-                advice=START_THE_NODE,
-            ).with_values(expected="an answer", got=_reason(error)) from error
+            raise unreachable(self.api, error) from error
 
 
-def is_dropped(error: UnreachableError) -> bool:
-    """Return whether a connection was made and then broke, so that the same request may well succeed."""
-    from h11 import ProtocolError
-
-    cause = error.__cause__
-    is_broken = isinstance(cause, ProtocolError | ConnectionError | ssl.SSLEOFError)
-    return is_broken and not isinstance(cause, ConnectionRefusedError)
-
-
-async def _read(url: str, answer: HttpResponse) -> bytes:
-    content = bytearray()
-    async for chunk in answer.chunks():
-        content += chunk
-        if len(content) > MAX_ANSWER_BYTES:
-            raise AnswerError(url, expected=f"at most {MAX_ANSWER_BYTES} bytes", got="a longer answer")
+async def _read(url: str, answer: HttpResponse, content: bytearray, stall_seconds: float | None) -> bytes:
+    """Append a response's body to `content`, which so keeps what has arrived if the connection breaks."""
+    async with stall_limit(stall_seconds, lambda: len(content)):
+        async for chunk in answer.chunks():
+            content += chunk
+            if len(content) > MAX_ANSWER_BYTES:
+                raise AnswerError(url, expected=f"at most {MAX_ANSWER_BYTES} bytes", got="a longer answer")
     return bytes(content)
 
 
@@ -371,26 +416,3 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
             if (date := parsedate_tz(text)) is not None:
                 return max(0.0, mktime_tz(date) - time.time())
     return 1.0 if status == _TOO_MANY else None
-
-
-def _proxy_note() -> str:
-    """Return a hint for connection errors: that variables such as HTTP_PROXY are ignored. Empty if none is set.
-
-    The hint names the variables, but not their values.
-    """
-    names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
-    return f"; proxy variables are not supported, so {', '.join(names)} had no effect" if names else ""
-
-
-def _reason(error: Exception) -> str:
-    """Return a short reason for a connection error, such as `Connection refused`, without the address."""
-    if isinstance(error, TimeoutError):
-        return "timed out"
-    if isinstance(error, ssl.SSLError):
-        return getattr(error, "verify_message", "") or str(error)
-    number = getattr(error, "errno", None)
-    if number is None and (named := _ERROR_NUMBER.search(str(error))):
-        number = int(named[1])  # asyncio merges the errors for a host's addresses into one without an errno
-    if number is not None and number > 0:
-        return os.strerror(number)
-    return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -6,21 +6,22 @@ It is used instead of aiohttp, which takes longer to import than a whole audit t
 from __future__ import annotations
 
 import asyncio
-import base64
 import errno
-import ipaddress
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
-from urllib.parse import quote, unquote, urlencode, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 import h11
 
-READ_BYTES: Final = 2**18
+from ...wire.stall_limit import sent_bytes, stall_limit
+from .connecting import RACE_SECONDS as RACE_SECONDS  # noqa: PLC0414 - released here
+from .connecting import READ_BYTES, Connector
+
 HEAD_BYTES_MAX: Final = 2**16
 """Largest accepted size of a response's status line and headers."""
-RACE_SECONDS: Final = 0.25
-"""The Happy Eyeballs delay, after which the host's next address is tried in parallel."""
+BUFFERED_BYTES_PER_SECOND: Final = 2**15
+"""A proxy may take a whole body at once, and pass it on unseen. The answer is awaited as if it did so at this rate."""
 REPEATABLE: Final = frozenset({b"GET", b"PUT", b"DELETE"})
 """Idempotent methods, which are sent again if the server has just closed a keep-alive connection."""
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
@@ -49,14 +50,15 @@ class HttpTransport:
     def __init__(self, url: str, *, connect_seconds: float) -> None:
         """`url` may include a path prefix for all requests, and credentials for basic authentication."""
         parts = urlsplit(url)
-        self._host, self._is_secure = parts.hostname or "", parts.scheme == "https"
-        self._port = parts.port or (443 if self._is_secure else 80)
+        is_secure = parts.scheme == "https"
+        port = parts.port or (443 if is_secure else 80)
+        self._connector = Connector(parts.hostname or "", port, is_secure=is_secure, seconds=connect_seconds)
         self._path = parts.path.rstrip("/")
-        self._connect_seconds = connect_seconds
         self._headers = {"Host": parts.netloc.rpartition("@")[2].encode("idna").decode("ascii")}
         if parts.username is not None:
-            account = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-            self._headers["Authorization"] = f"Basic {base64.b64encode(account.encode()).decode('ascii')}"
+            from .proxy_tunnel import basic_credentials
+
+            self._headers["Authorization"] = basic_credentials(parts)
         self._idle: list[_HttpConnection] = []
 
     @asynccontextmanager
@@ -68,8 +70,11 @@ class HttpTransport:
         headers: Mapping[str, str],
         query: Mapping[str, str] | None = None,
         body: bytes | None = None,
+        stall_seconds: float | None = None,
     ) -> AsyncIterator[HttpResponse]:
         """Send a request and yield its response, whatever the status. Redirects are not followed.
+
+        `stall_seconds` limits a stall until the response's headers have arrived.
 
         Raises:
             OSError: the server cannot be reached, or closed the connection.
@@ -80,7 +85,7 @@ class HttpTransport:
         if body is not None or method != "GET":
             sent["Content-Length"] = str(len(body or b""))
         request = h11.Request(method=method, target=target, headers=list(sent.items()))
-        connection, response = await self._send(request, body or b"")
+        connection, response = await self._send(request, body or b"", stall_seconds)
         try:
             yield HttpResponse(connection, response)
         finally:
@@ -89,45 +94,27 @@ class HttpTransport:
             else:
                 connection.close()
 
-    async def _send(self, request: h11.Request, body: bytes) -> tuple[_HttpConnection, h11.Response]:
+    async def _send(
+        self, request: h11.Request, body: bytes, stall_seconds: float | None
+    ) -> tuple[_HttpConnection, h11.Response]:
         while self._idle:
             connection = self._idle.pop()
             if connection.is_closed():
                 connection.close()
                 continue
             try:
-                return connection, await connection.ask(request, body)
+                return connection, await connection.ask(request, body, stall_seconds)
             except ConnectionError:
                 if request.method not in REPEATABLE:
                     raise
-        connection = await self._connect()
-        return connection, await connection.ask(request, body)
-
-    async def _connect(self) -> _HttpConnection:
-        async with asyncio.timeout(self._connect_seconds):
-            reader, writer = await asyncio.open_connection(
-                self._host,
-                self._port,
-                ssl=self._is_secure or None,
-                limit=READ_BYTES,
-                happy_eyeballs_delay=_race_seconds(self._host),
-            )
-        return _HttpConnection(reader, writer)
+        connection = _HttpConnection(*await self._connector.connect())
+        return connection, await connection.ask(request, body, stall_seconds)
 
     async def close(self) -> None:
         """Close the idle connections."""
         while self._idle:
             self._idle.pop().close()
         await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
-
-
-def _race_seconds(host: str) -> float | None:
-    """Return None for an IP address. It needs no race, and asyncio does not close the winner of a cancelled one."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return RACE_SECONDS
-    return None
 
 
 class _HttpConnection:
@@ -137,16 +124,19 @@ class _HttpConnection:
         self._reader, self._writer = reader, writer
         self._protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
 
-    async def ask(self, request: h11.Request, body: bytes) -> h11.Response:
+    async def ask(self, request: h11.Request, body: bytes, stall_seconds: float | None) -> h11.Response:
         """Send a request, and return the response's status line and headers.
 
         The server may refuse the request before it has received the whole body.
         """
+        if stall_seconds is not None:
+            stall_seconds += len(body) / BUFFERED_BYTES_PER_SECOND
         try:
             for part in (request, h11.Data(data=body), h11.EndOfMessage()):
                 self._writer.write(self._protocol.send(part) or b"")
-            while not isinstance(event := await self.next_event(), h11.Response):
-                pass  # skip 1xx responses
+            async with stall_limit(stall_seconds, lambda: sent_bytes(self._writer.transport)):
+                while not isinstance(event := await self.next_event(), h11.Response):
+                    pass  # skip 1xx responses
             return event
         except BaseException:
             self.close()

@@ -38,6 +38,7 @@ from ..auditing.data_set.member_audit import is_proven_gone
 from ..auditing.image.audit import audit_hash
 from ..auditing.trust.node_and_network import NodeAndNetwork
 from ..base.asyncio_bridge import in_thread, run_offline
+from ..base.connection_errors import has_local_remedy
 from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UnreachableError, UsageError
 from ..base.links import batch_link
 from ..base.versions import newer_version
@@ -122,7 +123,9 @@ async def fetch_and_remember(
             fetched = replace(fetched, newer_version=await newer_version(client, found.parts[0].id))
             fetched = await with_model(client, found, fetched, on_progress) if include_model else fetched
         except UnreachableError as error:
-            if type(error) is UnreachableError:
+            if has_local_remedy(error):
+                error.advice = f"{error.advice}, and run the command again to continue"
+            elif type(error) is UnreachableError:
                 error.advice = "run the command again to continue, or name another node with --api"
             raise
     return replace(fetched, warnings=(*fetched.warnings, *warnings), network_from_link=source.is_from_link)

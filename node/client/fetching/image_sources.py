@@ -10,8 +10,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
-from itertools import groupby
+from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final
 
 from ....media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
@@ -20,6 +19,7 @@ from ....media.portraits.recipe import CannotRegenerate, PortraitRecipe, names_p
 from ....media.system.resources import usable_cores
 from ..base.asyncio_bridge import in_thread
 from ..base.node_requests import NodeBusy
+from ..base.retries import RequestSize
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 IMAGES_PER_STEP: Final = 64
 """The images of one request or one call in a thread. A stop waits for the steps that have begun."""
+FIRST_REQUEST_IMAGES: Final = 12
 GENERATED_PER_STEP: Final = 16
 """The portraits that a core generates, encodes and saves in one step."""
 STEPS_AT_ONCE: Final = 4
@@ -44,9 +45,7 @@ async def gather_images(
     earlier = [image for image in images if image.stem in files.earlier]
     await _in_parallel(lambda step: in_thread(files.keep, step), _steps(earlier), STEPS_AT_ONCE)
     if client is not None:
-        await _in_parallel(
-            partial(_download_held, client, files), _steps(files.lacking(images)), STEPS_AT_ONCE
-        )
+        await _download_held(client, files, files.lacking(images))
     obstacles = []
     for part, members in groupby(files.lacking(images), key=lambda image: image.part):
         lacking = list(members)
@@ -61,11 +60,23 @@ async def gather_images(
 
 
 async def _download_held(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
-    while images and (sent := await client.image_objects([image.record.file_hash for image in images])):
-        await in_thread(files.add_downloads, images[: len(sent)], sent)
-        images = images[len(sent) :]
-    if images:  # the node does not send files in bulk
-        await _download_each(client, files, images)
+    """Download in bulk. Requests are short on a slow line, so that a stopped run has saved nearly all that arrived."""
+    size, remaining = RequestSize(FIRST_REQUEST_IMAGES, least=1, most=IMAGES_PER_STEP), iter(images)
+
+    async def download(step: Sequence[BatchMember]) -> None:
+        with size.measuring(len(step)):
+            while step and (sent := await client.image_objects([image.record.file_hash for image in step])):
+                await in_thread(files.add_downloads, step[: len(sent)], sent)
+                step = step[len(sent) :]
+        if step:  # the node does not send files in bulk
+            await _download_each(client, files, step)
+
+    def steps() -> Iterator[Sequence[BatchMember]]:
+        # Requests of equal size would end together, and leave the line idle while their files are saved.
+        while step := list(islice(remaining, random.randint((size.value + 1) // 2, size.value))):  # noqa: S311
+            yield step
+
+    await _in_parallel(download, steps(), STEPS_AT_ONCE)
 
 
 async def _download_each(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:

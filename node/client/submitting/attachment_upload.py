@@ -24,6 +24,7 @@ from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
 from ..base.node_requests import NodeRefused
 from .label_upload import state_of
+from .pieces import attach_in_pieces, fitting_count
 from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, TAKES_NO_ATTACHMENTS, UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -113,6 +114,8 @@ def not_uploaded(images: UploadResult, error: ClientError, subject: str) -> tupl
         reason = TAKES_NO_ATTACHMENTS
     retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
     result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
+    if not result.are_attachments_refused:
+        result = result.after(error)
     return result, f"{subject} {result.attachments}{retry}"
 
 
@@ -157,18 +160,26 @@ async def send_attachments(
                 del offsets[file.digest]
         lacking = {file.digest: file for file in asked if file.digest in offsets}.values()
         advance(sum(map(_size_of, asked)) - sum(map(_size_of, lacking)))
-        for group in in_requests(lacking, _size_of):
-            if (first := group[0]).size_bytes <= PIECE_BYTES:
-                left = await client.put_attachments(batch, await in_thread(_read_all, group, open_file))
-                refused += (file.path for file in group if file.digest in left)
-                advance(sum(map(_size_of, group)))
-                continue
-            with ExitStack() as stack:
-                stream = await in_thread(_open_checked, stack, first, open_file)
+        rest, retries = list(lacking), client.retries()
+        while rest:
+            if not (count := fitting_count(map(_size_of, rest), min(client.upload_size.value, PIECE_BYTES))):
+                file = rest.pop(0)
                 if not await _send_large(
-                    client, batch, first, stream, offset=offsets[first.digest] or 0, advance=advance
+                    client, batch, file, open_file, offset=offsets[file.digest] or 0, advance=advance
                 ):
-                    refused.append(first.path)
+                    refused.append(file.path)
+                continue
+            contents = await in_thread(_read_all, rest[:count], open_file)
+            try:
+                with client.upload_size.measuring(sum(map(len, contents))):
+                    left = await client.put_attachments(batch, contents)
+            except ClientError as error:
+                await retries.pause_or_raise(error)
+                continue
+            retries.reset()
+            refused += (file.path for file in rest[:count] if file.digest in left)
+            advance(sum(map(len, contents)))
+            del rest[:count]
     return refused
 
 
@@ -176,22 +187,17 @@ async def _send_large(
     client: NodeApi,
     batch: bytes,
     file: ListedFile,
-    stream: IO[bytes],
+    open_file: Opener,
     *,
     offset: int,
     advance: Callable[[int], None],
 ) -> bool:
-    """Send a file in pieces, beginning with the one that has `offset`. Return False if the node refuses the image."""
-    start = await in_thread(stream.seek, offset - offset % PIECE_BYTES)
-    advance(start)
+    """Send a file in pieces, from `offset` on. Return False if the node refuses the image."""
     try:
-        for position in range(start, file.size_bytes, PIECE_BYTES):
-            piece = await in_thread(stream.read, PIECE_BYTES)
-            await client.put_attachment_piece(batch, file.content, position, piece)
-            advance(len(piece))
+        with ExitStack() as stack:
+            stream = await in_thread(_open_checked, stack, file, open_file)
+            await attach_in_pieces(client, batch, file.content, stream, offset=offset, advance=advance)
     except NodeRefused as error:
-        if error.code == "object-mismatch" and start:  # the earlier pieces were damaged
-            return await _send_large(client, batch, file, stream, offset=0, advance=lambda _: None)
         if error.code != "image-withheld":
             raise
         return False

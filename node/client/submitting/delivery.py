@@ -12,9 +12,8 @@ is signed again, as are those that refer to it. Statements that the node loses a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import closing, suppress
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,12 +22,11 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ....media.dataset.attachments import ATTACHMENTS_RECORD
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UnreachableError
 from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
 from .attachment_erasure import erasure_name
-from .attachment_upload import PublishedFiles, send_folder, send_list
 from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
     MISSING,
@@ -39,10 +37,9 @@ from .batch_splitting_and_receipts import (
     split,
 )
 from .batch_titles import TitleFixedError, author_name, check_registered_title
-from .file_upload import send_objects
+from .batch_upload import BatchUpload
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
-from .model_upload import send_model
 from .pending_erasures import PendingErasures
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .sequence_numbers import is_superseded, next_sequence, signing_lock
@@ -54,9 +51,8 @@ from .thumbnails_and_privacy_warnings import (
     already_public_warnings,
     predates_erasure,
     publication_of,
-    send_references,
 )
-from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
+from .upload_result import UploadResult
 from .withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
 
 if TYPE_CHECKING:
@@ -88,8 +84,6 @@ OLDER_GROUP: Final = "the batch's id leads to an earlier registration of the sam
 KEPT_NOTE: Final = "the batch is kept in the outbox"
 RESUME_ADVICE: Final = "to send it, run `facechain submit --resume`"
 
-_INTERRUPTED: Final = "the upload was interrupted"
-
 pause = asyncio.sleep
 """The sleep function used between polls, which tests replace."""
 
@@ -103,7 +97,7 @@ class BatchDelivery:
     # `_prepare` sets these, once the node has answered.
     draft: Draft
     _keys: Sequence[bytes]
-    _upload: UploadResult
+    _upload: BatchUpload
     _stage_items: tuple[StatementProgress, ...]
     _part_items: tuple[StatementProgress, ...]
     _given_link: str | None
@@ -130,7 +124,7 @@ class BatchDelivery:
         """
         self._lineage = lineage
         self._with_objects = with_objects
-        self._client = client
+        self._client = client.persistent_for(timeout_seconds)
         self._outbox = outbox
         self._group = group
         self._open_key = open_key
@@ -170,8 +164,10 @@ class BatchDelivery:
         is_finished = False
         try:
             await self._submit_all()
-            await self._upload_while(self._wait(wait))
-            if wait and self.draft.replaces is not None:  # its withdrawal may have been mined meanwhile
+            await self._upload_and_wait(wait)
+            if (
+                wait and self._upload.result.transfer_error is None
+            ):  # a withdrawal may have been mined meanwhile
                 for index in self._removed:
                     self._removed[index] = await removed_images(
                         self._client, self._part_items[index].id or b""
@@ -184,10 +180,11 @@ class BatchDelivery:
             raise
         finally:
             await in_thread(self._save_receipt, is_finished=is_finished)
-        if self.draft.sealed and self._upload.failed:
+        upload = self._upload.result
+        if self.draft.sealed and upload.failed:
             raise RefusedError(
-                f"{self._upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
-                f"them: {self._upload.skipped}"
+                f"{upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
+                f"them: {upload.skipped}"
             )
         return self._update_receipt()
 
@@ -323,20 +320,21 @@ class BatchDelivery:
         )
         # A run that was killed leaves no receipt.
         self._was_signed = self._group.statement(self._part_items[0].slot) is not None
-        self._listed = self._published_files()
-        self._upload = UploadResult.from_json(before["objects"]) if before else UploadResult()
-        self._update_receipt()
-
-    def _published_files(self) -> PublishedFiles | None:
-        folder = self._folder
-        if self.draft.file_list is None:
-            return None
-        data = (None if folder is None else folder.file_list) or self._group.file_list()
-        return (
-            None
-            if data is None
-            else PublishedFiles(data, Path(self.draft.path) if folder is None else folder.path)
+        self._upload = BatchUpload(
+            client=self._client,
+            group=self._group,
+            draft=self.draft,
+            parts=self.parts,
+            first_part=self._part_items[0],
+            folder=self._folder,
+            with_objects=self._with_objects,
+            author=self._author,
+            erased=self._erased,
+            on_progress=self._on_progress,
+            warnings=self._warnings,
+            result=UploadResult.from_json(before["objects"]) if before else UploadResult(),
         )
+        self._update_receipt()
 
     def keys_of(self, draft: Draft) -> Sequence[bytes]:
         """Return the key that signs the batch, followed by the earlier keys whose statements it may reuse."""
@@ -373,7 +371,7 @@ class BatchDelivery:
             images=sum(item.images for item in self._part_items),
             stages=self._stage_items,
             parts=self._part_items,
-            objects=self._upload.to_json(),
+            objects=self._upload.result.to_json(),
             left_out=() if self._folder is None else self._folder.omitted,
             warnings=(*(() if self._folder is None else self._folder.warnings), *self._warnings),
             title=self.draft.title,
@@ -383,7 +381,7 @@ class BatchDelivery:
             link=self._link,
             terms=self.draft.terms,
             model_file=None if (model := self.draft.published_model) is None else model.name,
-            folder=None if self._listed is None else self._listed.summary,
+            folder=None if self._upload.listed is None else self._upload.listed.summary,
             has_earlier_model=self.draft.has_earlier_model,
             replaces=self.draft.replaces,
             is_version=bool(self.draft.version_key),
@@ -636,28 +634,43 @@ class BatchDelivery:
             raise NodeRefused("sequence-taken", f"another statement has the number {statement.sequence}")
 
     async def _send(self, statement: Statement) -> StatementStatus:
-        """Submit a statement, retrying after the node's `Retry-After` until the deadline."""
+        """Submit a statement, retrying after a drop, and after the node's `Retry-After` until the deadline."""
+        retries = self._client.retries()
         while True:
             try:
-                return await self._client.submit(statement)
+                with self._deadline_paused():
+                    return await self._client.submit(statement)
             except NodeRefused as error:
                 seconds = error.retry_after_seconds
                 if seconds is None or seconds > self._seconds_left():
                     raise
                 await pause(seconds)
+            except UnreachableError as error:
+                await retries.pause_or_raise(error)
             await self._check_not_superseded(statement)
+
+    @contextmanager
+    def _deadline_paused(self) -> Iterator[None]:
+        """The timeout is for waiting, so the time that a statement takes on the line does not count."""
+        left_seconds = self._seconds_left()
+        try:
+            yield
+        finally:
+            self._deadline = asyncio.get_running_loop().time() + left_seconds
 
     def _seconds_left(self) -> float:
         return self._deadline - asyncio.get_running_loop().time()
 
-    async def _upload_while(self, waiting: Coroutine[Any, Any, None]) -> None:
-        """Upload the batch's image files while the coroutine `waiting` waits for confirmations.
+    async def _upload_and_wait(self, wait: int) -> None:
+        """Upload the batch's files while waiting for confirmations.
 
         If the wait fails with a ClientError, the upload is still finished before the error is raised.
         """
-        sending = asyncio.create_task(self._send_files())
+        is_known = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
+        self._upload.is_repeat = is_known or any(map(sum, self._removed.values()))
+        sending = asyncio.create_task(self._upload.run())
         try:
-            await waiting
+            await self._wait(wait)
         except ClientError:
             await sending
             raise
@@ -666,118 +679,6 @@ class BatchDelivery:
             await asyncio.wait([sending])
             raise
         await sending
-
-    async def _send_files(self) -> None:
-        """Upload the images. A file list goes before them, so that no early reader gets them without their paths."""
-        listed, first = self._listed, self._part_items[0].id
-        if self.draft.file_list is None or first is None:
-            await self._send_objects()
-            await self._send_model()
-            return
-        if listed is None:
-            await self._send_images_only("the outbox has lost the file list; submit the folder again")
-            self._upload = replace(self._upload, attachments_failed=True)
-            return
-        with closing(listed):
-            if await in_thread(self._are_attachments_erased):
-                await self._send_images_only("they were erased")
-                return
-            try:
-                with suppress(ClientError):  # `send_folder` tries again, and reports it
-                    await send_list(self._client, first, listed)
-                await self._send_objects()
-            finally:
-                self._upload = replace(self._upload, attachments=_INTERRUPTED, attachments_failed=True)
-            self._upload, warning = await send_folder(
-                self._client, self._part_items[0].id or first, listed, self._upload, self._on_progress
-            )
-        self._warnings += filter(None, (warning,))
-
-    async def _send_images_only(self, reason: str) -> None:
-        await self._send_objects()
-        self._upload = replace(self._upload, attachments=f"not uploaded: {reason}")
-        self._warnings.append(f"the file list and the attachments were {self._upload.attachments}")
-
-    def _are_attachments_erased(self) -> bool:
-        erased = self._erased()
-        return erasure_name(self._group) in erased or all(part.records_root in erased for part in self.parts)
-
-    async def _send_model(self) -> None:
-        model, first = self.draft.published_model, self._part_items[0].id
-        if model is None or first is None:
-            return
-        self._upload = replace(self._upload, attachments=_INTERRUPTED, attachments_failed=True)
-        if await in_thread(self._are_attachments_erased):
-            self._upload = replace(
-                self._upload, attachments="not uploaded: it was erased", attachments_failed=False
-            )
-            return
-        folder = Path(self.draft.path) if self._folder is None else self._folder.path
-        self._upload, warning = await send_model(
-            self._client, first, model, folder=folder, images=self._upload, on_progress=self._on_progress
-        )
-        self._warnings += filter(None, (warning,))
-
-    async def _send_objects(self) -> None:
-        draft = self.draft
-        # The draft has the choice of the first submission, and a later one may have changed it.
-        was_wanted = draft.with_objects
-        if self._upload.is_begun:
-            was_wanted = self._upload.files_state is not UploadState.KEPT_BACK
-        wanted = was_wanted if self._with_objects is None else self._with_objects
-        leaves = draft.public or draft.sealed
-        if not leaves or not wanted:
-            self._upload = UploadResult(skipped=KEPT_BACK if leaves else PRIVATE)
-            return
-        erased = frozenset(await in_thread(self._erased))
-        erased = erased.union(
-            *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
-        )
-        is_repeat = self._was_signed or self._was_complete or any(item.reused for item in self._part_items)
-        is_repeat |= any(map(sum, self._removed.values()))
-        if draft.publication is Publication.UNPUBLISHED:
-            files = frozenset(self._group.records().file_hashes()) - erased
-            sent = await send_references(
-                self._client, draft, files, self._folder, self._author(), is_repeat=is_repeat
-            )
-            self._upload = UploadResult.from_json(sent)
-            return
-        self._upload = UploadResult(failed=self._update_receipt().images, skipped=_INTERRUPTED)
-        sent = await send_objects(
-            self._client,
-            draft,
-            self._group.records(),
-            self._folder,
-            self._on_progress,
-            content_key=await in_thread(self._content_key) if draft.sealed else None,
-            erased=erased,
-            listed=self._listed,
-            is_repeat=is_repeat,
-        )
-        self._upload = UploadResult.from_json(sent)
-        await self._send_labels(erased)
-
-    async def _send_labels(self, erased: frozenset[bytes]) -> None:
-        """Upload the labels that the batch publishes, unless one of its files is among the `erased`."""
-        recorded, first = self.draft.published_labels, self._part_items[0].id
-        if recorded is None or first is None:
-            return
-        from .label_upload import send_labels
-
-        images = self._upload
-        if erased.isdisjoint((erasure_name(self._group), *self._group.records().file_hashes())):
-            self._upload = replace(images, labels=f"not uploaded, because {_INTERRUPTED}", labels_failed=True)
-            folder = Path(self.draft.path) if self._folder is None else self._folder.path
-            self._upload = await send_labels(self._client, first, recorded, folder, images)
-        else:
-            self._upload = replace(images, labels=LABELS_ERASED)
-        if self._upload.labels_state is not UploadState.HELD:
-            self._warnings.append(f"the published labels were {self._upload.labels}")
-
-    def _content_key(self) -> bytes:
-        from ...keys.image_encryption import content_key
-
-        return content_key(self._author(), self.draft.manifest_hash)
 
     async def _wait(self, wait: int) -> None:
         """Poll until the batch's images have `wait` confirmations. Resend any statement that the node loses."""

@@ -10,7 +10,8 @@ stop the others; a failure of the node does. Either is reported in the result an
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+import io
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,10 +20,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from ....consensus.withhold_or_erase_requests import FileState
+from ....media.dataset.attachments import RecordedFile
 from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused, NotANode
+from ..base.retries import is_line_failure
+from .pieces import fitting_count, send_in_pieces
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -38,7 +42,7 @@ UPLOADS_AT_ONCE: Final = 8
 GROUPS_AT_ONCE: Final = 2
 GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 8 * 2**20
-"""Maximum total size of the image files in one bulk upload request."""
+"""Maximum total size of the image files that are read at once. A slow line gets them in several requests."""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
 """Every node accepts image files up to this size. A node is asked for its own limit only if a file is larger."""
@@ -47,7 +51,15 @@ REFUSED_NAMED_MAX: Final = 3
 """Maximum number of refused files that an upload's result lists by name."""
 
 WHOLE_UPLOAD_CODES: Final = frozenset(
-    {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
+    {
+        "object-quota",
+        "object-folder",
+        "not-registered",
+        "not-published",
+        "request-timeout",
+        "wrong-offset",
+        "internal",
+    }
 )
 """Error codes with which a node rejects the upload as a whole, rather than one file. They end the upload."""
 
@@ -80,7 +92,11 @@ async def send_objects(
     upload = _Upload(client, len(unique), on_progress)
     try:
         missing = await client.missing_objects(unique) if unique else frozenset()
-        if missing and is_repeat and (removed := await removed_files(client, missing)):
+        if (
+            missing
+            and is_repeat
+            and (removed := await removed_files(client, filter(missing.__contains__, unique)))
+        ):
             missing, erased = missing - removed, erased | removed
             unique = [digest for digest in unique if digest not in removed]
             upload = _Upload(client, len(unique), on_progress)
@@ -138,12 +154,13 @@ def _file_reader(
     return hashes, read
 
 
-async def removed_files(client: NodeApi, digests: frozenset[bytes]) -> frozenset[bytes]:
+async def removed_files(client: NodeApi, digests: Iterable[bytes]) -> frozenset[bytes]:
     """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
     return frozenset(await _removals(client, digests))
 
 
-async def _removals(client: NodeApi, digests: frozenset[bytes]) -> dict[bytes, FileState]:
+async def _removals(client: NodeApi, digests: Iterable[bytes]) -> dict[bytes, FileState]:
+    """The node answers fastest if the hashes are in the order of their records."""
     try:
         found = await client.find(list(digests))
     except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
@@ -165,7 +182,7 @@ async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadStat
         return UploadState.NOT_TAKEN
     if missing is None:
         return None
-    removals = await _removals(client, missing) if missing else {}
+    removals = await _removals(client, filter(missing.__contains__, digests)) if missing else {}
     if missing - removals.keys():
         return UploadState.FAILED
     if FileState.WITHDRAWN in removals.values():
@@ -204,9 +221,12 @@ class _Upload:
         self._total = total
         self._on_progress = on_progress
         self._sent = 0
+        self._settled: set[bytes] = set()
+        """The files of the current groups that the node has taken or refused."""
         self._not_shared = 0
         self._refused: list[str] = []
-        self._failure: str | None = None
+        self._failure: ClientError | None = None
+        self._takes_pieces = True
         self._max_bytes: int | None = None
 
     async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
@@ -230,11 +250,11 @@ class _Upload:
 
     def stop(self, error: ClientError) -> None:
         """Abort the upload, and keep the first error as the reason."""
-        self._failure = self._failure or error.diagnostics()
+        self._failure = self._failure or error
 
     async def recount(self, hashes: list[bytes]) -> None:
         """If the upload failed, ask the node how many files it has, since it may have kept some of the last request."""
-        if self._failure is not None:
+        if self._failure is not None and not is_line_failure(self._failure):
             with suppress(ClientError):
                 if (missing := await self._client.missing_objects(hashes)) is not None:
                     self._sent = self._total - len(missing)
@@ -242,12 +262,14 @@ class _Upload:
     def result(self) -> dict[str, Any]:
         """Return the summary of the upload, as `send_objects` does."""
         result = UploadResult(sent=self._sent, not_shared=self._not_shared)
-        reasons = [self._failure] if self._failure else []
+        reasons = [self._failure.diagnostics()] if self._failure else []
         reasons += self._refused[:REFUSED_NAMED_MAX]
         if len(self._refused) > REFUSED_NAMED_MAX:
             reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
         if reasons and self._sent < self._total:
-            result = replace(result, failed=self._total - self._sent, skipped="; ".join(reasons))
+            result = replace(result, failed=self._total - self._sent, skipped="; ".join(reasons)).after(
+                self._failure
+            )
         return result.to_json()
 
     async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
@@ -257,7 +279,7 @@ class _Upload:
             if not group:
                 return
             try:
-                await self._send([file for file in group if await self._fits(*file)])
+                await self._send_all([file for file in group if await self._fits(*file)])
             except ClientError as error:
                 self.stop(error)
 
@@ -277,13 +299,46 @@ class _Upload:
             )
         return len(data) <= self._max_bytes
 
+    async def _send_all(self, files: list[_File]) -> None:
+        """Send files in as many requests as the line needs."""
+        retries = self._client.retries()
+        while files and self._failure is None:
+            count = fitting_count((len(data) for _, data in files), self._client.upload_size.value)
+            is_in_pieces = not count and self._takes_pieces
+            try:
+                await self._send(files[: count or 1])
+                retries.reset()
+            except ClientError as error:
+                if is_in_pieces and self._takes_pieces:  # the pieces were repeated already
+                    raise
+                await retries.pause_or_raise(error)
+            settled = self._settled.intersection(digest for digest, _ in files)
+            files = [file for file in files if file[0] not in settled]
+            self._settled -= settled
+
+    async def _put(self, files: list[_File]) -> None:
+        client, size_bytes = self._client, sum(len(data) for _, data in files)
+        if len(files) == 1 and size_bytes > client.upload_size.value and self._takes_pieces:
+            file = RecordedFile(digest=files[0][0], size_bytes=size_bytes)
+            put, received = (
+                partial(client.put_object_piece, file),
+                partial(client.received_object_bytes, file),
+            )
+            if (offset := await received()) is not None:
+                stream = io.BytesIO(files[0][1])
+                await send_in_pieces(client, stream, size_bytes, offset=offset, put=put, received=received)
+                return
+            self._takes_pieces = False
+        with client.upload_size.measuring(size_bytes):
+            if len(files) == 1:
+                await client.put_object(*files[0])
+            else:
+                await client.put_objects([data for _, data in files])
+
     async def _send(self, files: list[_File]) -> None:
         """Send files in one request. If the node refuses one of them, find it by bisection and send the others."""
         try:
-            if len(files) == 1:
-                await self._client.put_object(*files[0])
-            elif files:
-                await self._client.put_objects([data for _, data in files])
+            await self._put(files)
         except ClientError as error:
             if not _is_about_a_file(error):
                 raise
@@ -295,6 +350,7 @@ class _Upload:
         else:
             self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, data in files)
             self.count(len(files))
+        self._settled.update(digest for digest, _ in files)
 
 
 def _is_about_a_file(error: ClientError) -> bool:
@@ -304,7 +360,7 @@ def _is_about_a_file(error: ClientError) -> bool:
 
 
 def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
-    """Split image files into lists for one upload request each, within the limits on file count and total bytes."""
+    """Split image files into groups, within the limits on file count and total bytes."""
     group: list[_File] = []
     size = 0
     for digest, data in files:

@@ -36,6 +36,7 @@ async def wait_until_final(
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
     clock = asyncio.get_running_loop().time
+    client = client.persistent_for(timeout_seconds)
     deadline, waiting = clock() + timeout_seconds, list(statements)
     height = _last_registration(await client.checkpoints()) if all_blocks else 0
     was_overdue = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +13,8 @@ from ....media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
 from ....media.errors import FileRejected
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError
+from ..base.node_requests import NotANode
+from .pieces import attach_in_pieces
 from .upload_result import LABELS_HELD, LABELS_NOT_TAKEN, LABELS_REFUSED, UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -41,14 +44,25 @@ async def send_labels(
                 reason = f"{PUBLISHED_LABELS_FILE} in {folder} is missing or changed"
                 text = f"not uploaded, because {reason}; restore it and submit the folder again"
                 return replace(images, labels=text)
-            await client.put_batch_labels(batch, data)
+            await _put(client, batch, recorded, data)
     except ClientError as error:
         if (state := state_of(error)) is UploadState.NOT_TAKEN:
             advice = "submit the folder again to a node that stores images and is newer than release 0.6.0"
             return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
         may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
-        return replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)
+        result = replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)
+        return result if result.is_refusal_lasting else result.after(error)
     return replace(images, labels=LABELS_HELD)
+
+
+async def _put(client: NodeApi, batch: bytes, recorded: RecordedFile, data: bytes) -> None:
+    if len(data) > client.upload_size.value:
+        with suppress(
+            NotFoundError, NotANode
+        ):  # a node up to release 0.8.0, or its proxy, knows only the whole file
+            await attach_in_pieces(client, batch, recorded, io.BytesIO(data))
+            return
+    await client.put_batch_labels(batch, data)
 
 
 async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:

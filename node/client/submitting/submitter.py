@@ -230,6 +230,7 @@ async def submit_batch(
     **options: Unpack[DraftOptions],
 ) -> SubmissionReceipt:
     """Save a batch in the on-disk queue `outbox`, send it to the node, and return its receipt."""
+    client = client.persistent_for(delivery["timeout_seconds"])
     return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
         folder, **options
     )
@@ -253,6 +254,7 @@ async def resume_batches(
     pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
     does the same, and leaves out the batches of all other keys.
     """
+    client = client.persistent_for(delivery["timeout_seconds"])
     warn = delivery.get("on_warning", _log.warning)
     with suppress(ClientError):  # the checks below report a node that does not answer
         await reopen_lost(client, outbox)

@@ -110,6 +110,7 @@ async def send_references(
             held += await client.put_references(key, some)
     except ClientError as error:
         why += f"; not all references were sent: {error.diagnostics()}"
+        return UploadResult(skipped=why, references=held).after(error).to_json()
     return UploadResult(skipped=why, references=held).to_json()
 
 

@@ -12,6 +12,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final, Self
 
+from ..base.errors import ClientError, UnreachableError
+
 KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""
 PRIVATE: Final = "a private batch"
@@ -77,6 +79,21 @@ class UploadResult:
     """`held`, or why the file list with its attachments, or the model, was not uploaded. None for a batch with neither."""
     attachments_failed: bool = False
     """Whether another upload of those may succeed."""
+    transfer_error: str | None = None
+    """Why files did not get through to the node. None if they did, even if the node then refused them."""
+    transfer_advice: str | None = None
+
+    def after(self, error: ClientError | None) -> Self:
+        """Return this result with the error that ended an upload, if that is its first failed transfer."""
+        if error is None or self.transfer_error is not None or not _is_failed_transfer(error):
+            return self
+        return replace(self, transfer_error=error.message, transfer_advice=error.advice)
+
+    def failure(self) -> UnreachableError | None:
+        """Return the error with which a command ends after a failed transfer."""
+        if self.transfer_error is None:
+            return None
+        return UnreachableError(f"the upload failed: {self.transfer_error}", advice=self.transfer_advice)
 
     @classmethod
     def from_json(cls, objects: Mapping[str, Any]) -> Self:
@@ -145,4 +162,13 @@ class UploadResult:
     @property
     def needs_retry(self) -> bool:
         """Whether something is missing that the same node may accept later."""
+        if self.transfer_error is not None:
+            return True
         return self.attachments_failed or UploadState.FAILED in {self.files_state, self.labels_state}
+
+
+def _is_failed_transfer(error: ClientError) -> bool:
+    code = error.message.partition(":")[0]
+    if isinstance(error, UnreachableError):
+        return code != "storage-unavailable"  # the node got the file, and has no place for it
+    return code in {"request-timeout", "internal", "wrong-offset"}

@@ -21,6 +21,7 @@ from typing import Self
 from .....media.dataset.link import BatchLink
 from ....settings.data_dir import DataDir
 from ...base.asyncio_bridge import in_thread
+from ...base.connection_errors import has_local_remedy
 from ...base.errors import CheckFailedError, ClientError, RefusedError, UsageError
 from ...base.hash_parsing import parse_short_id
 from ...base.links import read_batch_id
@@ -150,7 +151,7 @@ class NodeAndNetwork:
             try:
                 found = (await there.node.persistent().status()).network_id
             except ClientError as error:
-                if source.node != self.node.api:
+                if source.node != self.node.api and not has_local_remedy(error):
                     is_refused = isinstance(error, RefusedError)
                     error.advice = (
                         "to send this node your token, name it with --api" if is_refused else advice

@@ -9,9 +9,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
+from facechain.node.client.base.connection_errors import _reason
 from facechain.node.client.base.errors import UnreachableError
 from facechain.node.client.base.low_level_client import NodeApi
-from facechain.node.client.base.node_requests import _reason
 from facechain.node.wire.tls import open_identity, server_context
 from support.web import Serve
 

@@ -1,0 +1,59 @@
+"""Reads the pieces in which large attachments and images are uploaded, and assembles those of images."""
+
+from __future__ import annotations
+
+from aiohttp import web
+
+from ....consensus.withhold_or_erase_requests import FileState
+from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
+from ....media.files.file_sources import HEAD_BYTES
+from ...keys.image_encryption import is_encrypted_image
+from ..base.chain_snapshot import ChainSnapshot
+from ..base.error_responses import bad_request
+from ..base.image_file_storage import storage_error
+from ..base.parameters import path_hash, query_uint, read_body
+from .bulk_uploads import held_objects
+from .server_config_and_context import context_of
+from .upload_policy import UploadPolicy, waiting_batches
+
+
+def read_piece(request: web.Request, data: bytes) -> tuple[RecordedFile, int]:
+    """Return the file to which a request's body `data` belongs, and its offset there."""
+    file, offset = _named_file(request, data), query_uint(request, "offset", 0, maximum=ATTACHMENT_BYTES_MAX)
+    end = offset + len(data)
+    # The first piece shows whether the file is an image, so no later one may change its beginning.
+    if not data or end > file.size_bytes or end < min(file.size_bytes, HEAD_BYTES) or 0 < offset < HEAD_BYTES:
+        expected = f"a piece within the file, with all or none of its first {HEAD_BYTES} bytes"
+        raise bad_request("body", expected=expected, got=f"bytes {offset} to {end}")
+    return file, offset
+
+
+def _named_file(request: web.Request, data: bytes) -> RecordedFile:
+    size_bytes = query_uint(request, "size", len(data), maximum=ATTACHMENT_BYTES_MAX)
+    return RecordedFile(digest=path_hash(request, "hash"), size_bytes=size_bytes)
+
+
+async def put_image_piece(request: web.Request) -> web.Response:
+    """Store a piece of an image. An empty body only asks how much has arrived."""
+    context, objects = context_of(request), held_objects(request)
+    data = await read_body(request, context.config.read_body_seconds)
+    file, offset = read_piece(request, data) if data else (_named_file(request, data), 0)
+    objects.check_size(file.size_bytes)
+    waiting = [item for item in waiting_batches(context) if file.digest in item[0].payload]
+
+    def check(snapshot: ChainSnapshot) -> None:
+        policy = UploadPolicy(snapshot, waiting)
+        if data and not offset:
+            policy.check(file.digest, is_encrypted=is_encrypted_image(data))
+        else:  # only the first piece shows whether the file is encrypted
+            status = policy.status(file.digest)
+            policy.check(file.digest, is_encrypted=status is not None and status.state is FileState.PRIVATE)
+
+    await context.reader.view(check)
+    try:
+        received = await context.reader.transfer(lambda: objects.put_piece(file, offset, data))
+    except OSError as error:
+        raise storage_error(error, file.size_bytes) from error
+    return web.json_response(
+        {"hash": file.digest.hex(), "size_bytes": file.size_bytes, "received_bytes": received}
+    )

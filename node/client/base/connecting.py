@@ -1,0 +1,90 @@
+"""Opens connections to one server: through the user's proxy if that works, and otherwise directly."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import ssl
+from functools import cached_property
+from typing import Final, TypeAlias
+
+from .connection_errors import NoRoute
+
+READ_BYTES: Final = 2**18
+RACE_SECONDS: Final = 0.25
+"""The Happy Eyeballs delay, after which the host's next address is tried in parallel."""
+TLS_TIME_FACTOR: Final = 3
+"""A connection with TLS needs further round trips, which may wait behind other transfers on a slow line."""
+
+Streams: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Connector:
+    """Connects to one server, and remembers whether the proxy or the direct way led there."""
+
+    def __init__(self, host: str, port: int, *, is_secure: bool, seconds: float) -> None:
+        self._host, self._port, self._is_secure = host, port, is_secure
+        self._seconds = seconds * TLS_TIME_FACTOR if is_secure else seconds
+        self._proxy: str | None = None
+        self._prefers_direct = False
+        if is_secure:
+            from .proxy_tunnel import proxy_for
+
+            self._proxy = proxy_for(host, port)
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        from ....media.system.authorities import client_context
+
+        return client_context()
+
+    async def connect(self) -> Streams:
+        """Return a new connection. Raises OSError."""
+        if self._proxy is None:
+            return await self._directly()
+        errors: dict[bool, OSError] = {}
+        for is_direct in (self._prefers_direct, not self._prefers_direct):
+            try:
+                streams = await (self._directly() if is_direct else self._through(self._proxy))
+            except OSError as error:
+                errors[is_direct] = error
+            else:
+                self._prefers_direct = is_direct
+                return streams
+        for failure in errors.values():
+            if isinstance(failure, ssl.SSLCertVerificationError):
+                raise failure
+        raise NoRoute(by_proxy=errors[False], directly=errors[True])
+
+    async def _directly(self) -> Streams:
+        async with asyncio.timeout(self._seconds):
+            return await self._open(self._host, self._port, is_secure=self._is_secure)
+
+    async def _through(self, address: str) -> Streams:
+        from .proxy_tunnel import open_tunnel, read_proxy
+
+        proxy, port = read_proxy(address)
+        async with asyncio.timeout(self._seconds):
+            reader, writer = await self._open(proxy.hostname or "", port, is_secure=proxy.scheme == "https")
+            try:
+                await open_tunnel(reader, writer, proxy, self._host, self._port)
+                await writer.start_tls(self._tls, server_hostname=self._host)
+            except BaseException:
+                writer.transport.abort()
+                raise
+        return reader, writer
+
+    async def _open(self, host: str, port: int, *, is_secure: bool) -> Streams:
+        tls = self._tls if is_secure else None
+        return await asyncio.open_connection(
+            host, port, ssl=tls, limit=READ_BYTES, happy_eyeballs_delay=_race_seconds(host)
+        )
+
+
+def _race_seconds(host: str) -> float | None:
+    """Return None for an IP address. It needs no race, and asyncio does not close the winner of a cancelled one."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return RACE_SECONDS
+    return None

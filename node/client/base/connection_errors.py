@@ -1,0 +1,121 @@
+"""Says why a request got no answer, and what to do: for a bad line, a proxy, a certificate and a node that is down."""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from typing import Final
+
+from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
+from .errors import UnreachableError
+
+START_THE_NODE: Final = "start the node or check the address"
+CHECK_THE_LINE: Final = "check your network connection"
+
+_ERROR_NUMBER: Final = re.compile(r"\[Errno (\d+)\]")
+_PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
+_WRONG_DATE: Final = frozenset({9, 10, 0x800B0101, -67818, -67819})
+"""The codes of OpenSSL, Windows and macOS for a certificate that has expired or is not valid yet."""
+_WRONG_NAME: Final = frozenset({62, 64, 0x800B010F, -67602})
+"""Their codes for a certificate of another host."""
+
+
+class ProxyRefusal(OSError):
+    """The user's proxy opened no tunnel."""
+
+    def __init__(self, message: str, advice: str) -> None:
+        super().__init__(message)
+        self.advice = advice
+
+
+class NoRoute(OSError):
+    """Neither the proxy nor a direct connection reached the server."""
+
+    def __init__(self, *, by_proxy: OSError, directly: OSError) -> None:
+        super().__init__(
+            f"the proxy in HTTPS_PROXY failed: {_reason(by_proxy)}; a direct connection failed too: {_reason(directly)}"
+        )
+        self.advice: str = getattr(by_proxy, "advice", "check the host and the port in HTTPS_PROXY")
+
+
+def unreachable(api: str, error: Exception) -> UnreachableError:
+    """Return the error for a user, given that of a socket or of the HTTP parser."""
+    reason = _reason(error)
+    message = f"could not reach the node at {api}: {reason}"
+    if isinstance(error, ssl.SSLCertVerificationError):
+        message = f"the certificate of the node at {api} is not trusted: {reason}"
+        advice = _certificate_advice(getattr(error, "verify_code", 0))
+    elif isinstance(error, NoRoute):
+        advice = error.advice
+    elif isinstance(error, Stalled):
+        message = (
+            f"the connection to the node at {api} timed out: it stalled, or is slower than "
+            f"{LOWEST_BYTES_PER_SECOND // 1024} KiB a second"
+        )
+        advice = CHECK_THE_LINE
+    elif _is_broken(error):
+        message, advice = f"the connection to the node at {api} broke: {reason}", CHECK_THE_LINE
+    else:
+        message, advice = message + _proxy_note(api), START_THE_NODE
+    return UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
+
+
+def has_local_remedy(error: Exception) -> bool:
+    """Return whether an error's advice is about the line, the proxy or a certificate, and so must not be replaced."""
+    cause = error.__cause__
+    return isinstance(cause, ssl.SSLCertVerificationError | NoRoute | Stalled) or _is_broken(cause)
+
+
+def is_dropped(error: Exception) -> bool:
+    """Return whether a connection was made and then broke, so that the same request may well succeed."""
+    return _is_broken(error.__cause__)
+
+
+def _is_broken(cause: BaseException | None) -> bool:
+    from h11 import ProtocolError
+
+    is_broken = isinstance(cause, ProtocolError | ConnectionError | ssl.SSLEOFError)
+    return is_broken and not isinstance(cause, ConnectionRefusedError)
+
+
+def is_refused(cause: BaseException) -> bool:
+    """Return whether the host has answered that nothing listens on the port."""
+    return _reason(cause) == _reason(ConnectionRefusedError())
+
+
+def _certificate_advice(code: int) -> str:
+    if code in _WRONG_DATE:
+        return "check this machine's clock; if it is right, ask the node's operator to renew the certificate"
+    if code in _WRONG_NAME:
+        return "use the host name for which the certificate was issued, or ask the node's operator"
+    if (file := os.environ.get("SSL_CERT_FILE")) and not os.access(file, os.R_OK):
+        return f"correct SSL_CERT_FILE, because {file} cannot be read"
+    return "if you trust the authority that issued it, set SSL_CERT_FILE to a PEM file with that authority's certificate"
+
+
+def _proxy_note(api: str) -> str:
+    """Name the proxy variables that the user may have expected to apply, without their values."""
+    from .links import is_local_link
+
+    names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
+    if not names or is_local_link(api):
+        return ""
+    rule = "only HTTPS_PROXY is used, for https addresses that are not in NO_PROXY"
+    return f"; {', '.join(names)} had no effect, because {rule}"
+
+
+def _reason(error: BaseException) -> str:
+    """Return a short reason for a connection error, such as `Connection refused`, without the address."""
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    if isinstance(error, ConnectionRefusedError) or "[WinError 1225]" in str(error):
+        return "Connection refused"  # on Windows, the error number says "Invalid argument"
+    if isinstance(error, ssl.SSLError):
+        return getattr(error, "verify_message", "") or str(error)
+    number = getattr(error, "errno", None)
+    if number is None and (named := _ERROR_NUMBER.search(str(error))):
+        number = int(named[1])  # asyncio merges the errors for a host's addresses into one without an errno
+    if number is not None and number > 0 and not getattr(error, "winerror", None):
+        return os.strerror(number)
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -1,0 +1,143 @@
+"""Keeps a transfer going on a bad line: when to repeat a request, how much to put into one, and where to continue."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from http import HTTPStatus
+from typing import Final
+
+from .connection_errors import is_dropped, is_refused
+from .errors import ClientError, UnreachableError
+
+OUTAGE_SECONDS: Final = 60.0
+"""A request is not repeated if the transfer has made no progress for this long since it first failed."""
+QUICK_RETRIES: Final = 4
+"""The most repetitions for a node that has not answered yet, since its address may simply be wrong."""
+PROGRESS_BYTES: Final = 2**14
+"""A broken download has made progress if it got this much further than before."""
+TARGET_SECONDS: Final = 5.0
+"""How long a request should take: many round trips, and little to lose when the line drops."""
+
+
+class LineState:
+    """What the requests of one session have learned about the line."""
+
+    has_answered = False
+    """Whether the node has answered since a request last gave up."""
+    is_interrupted = False
+    """Whether a connection has broken since the last answer."""
+
+
+class Retries:
+    """The repetitions that are left for one transfer."""
+
+    def __init__(self, line: LineState, delays_seconds: Sequence[float]) -> None:
+        self._line, self.delays_seconds = line, delays_seconds
+        self._failures, self._first_failure_at = 0, 0.0
+
+    def reset(self) -> None:
+        """Record progress, after which all repetitions are available again."""
+        self._failures = 0
+
+    async def pause_or_raise(self, error: ClientError) -> None:
+        """Wait until a failed request may be repeated. Raise `error` if that cannot help, or has not helped."""
+        if not self.delays_seconds or not is_line_failure(error):
+            raise error
+        self._line.is_interrupted |= is_dropped(error)
+        if not self._failures:
+            self._first_failure_at = time.monotonic()
+        if not self._is_worth_repeating(error):
+            self._line.has_answered = False
+            raise error
+        self._failures += 1
+        await asyncio.sleep(self.delays_seconds[self._failures - 1])
+
+    def _is_worth_repeating(self, error: ClientError) -> bool:
+        if self._failures >= len(self.delays_seconds):
+            return False
+        if time.monotonic() - self._first_failure_at >= OUTAGE_SECONDS:
+            return False
+        if not self._line.has_answered:
+            return is_dropped(error) and self._failures < QUICK_RETRIES
+        return self._line.is_interrupted or not is_refused(error.__cause__ or error)
+
+
+class CallerTimeout(TimeoutError):
+    """The time that the caller allows for a request is over."""
+
+
+def is_line_failure(error: ClientError) -> bool:
+    """Return whether a request or its answer did not get through, for a reason that may pass."""
+    if (
+        error.message.startswith("request-timeout:")
+        or getattr(error, "status", 0) == HTTPStatus.REQUEST_TIMEOUT
+    ):
+        return True
+    cause = error.__cause__
+    if not isinstance(error, UnreachableError) or isinstance(
+        cause, CallerTimeout | ssl.SSLCertVerificationError
+    ):
+        return False
+    return isinstance(cause, OSError) or is_dropped(error)
+
+
+class RequestSize:
+    """How many bytes or files go into a request, so that it takes about `TARGET_SECONDS` on this line."""
+
+    def __init__(self, first: int, *, least: int, most: int) -> None:
+        self.value = min(first, most)
+        self._least, self._most = least, most
+        self._growth = 8.0
+
+    @contextmanager
+    def measuring(self, amount: int) -> Iterator[None]:
+        """Adapt the size to how the request in the block fares, which carries `amount`."""
+        began = time.monotonic()
+        try:
+            yield
+        except ClientError as error:
+            if is_line_failure(error):
+                self._set(min(self.value, amount) / 2)
+                self._growth = 1.25
+            raise
+        fitting = amount * TARGET_SECONDS / max(time.monotonic() - began, 1e-3)
+        if fitting < amount:
+            self._set(max(fitting, amount / 4))
+        else:  # a short request says little about the line, so it never lowers the size
+            self._set(max(self.value, min(fitting, amount * self._growth + 1)))
+
+    def _set(self, value: float) -> None:
+        self.value = min(max(int(value), self._least), self._most)
+
+
+class Download:
+    """What has arrived of a response. With its ETag, another request can ask for the rest (RFC 9110, 14)."""
+
+    def __init__(self, start: bytes = b"", tag: str = "") -> None:
+        self.content, self._tag = bytearray(start), tag
+        self._furthest_bytes = 0
+
+    def range_headers(self) -> dict[str, str]:
+        if not self.content or not self._tag.startswith('"'):
+            return {}
+        return {"Range": f"bytes={len(self.content)}-", "If-Range": self._tag}
+
+    def on_response(self, status: int, headers: Mapping[str, str]) -> None:
+        """Prepare for a successful response's body. An older node, or a changed resource, starts from the beginning."""
+        if status != HTTPStatus.PARTIAL_CONTENT:
+            self.content.clear()
+            self._tag = headers.get("Etag", "")
+        elif not headers.get("Content-Range", "").startswith(f"bytes {len(self.content)}-"):
+            self.content.clear()
+            raise ConnectionAbortedError("the server sent another range than the requested one")
+
+    def has_advanced(self) -> bool:
+        """Return whether the download has made progress since this was last true."""
+        if len(self.content) < self._furthest_bytes + PROGRESS_BYTES:
+            return False
+        self._furthest_bytes = len(self.content)
+        return True

@@ -1,0 +1,176 @@
+"""Uploads what a batch has besides its statements: its file list, images or thumbnails, labels, attachments and model.
+
+A failure is noted in the result and not raised, because the registration stands without the files. After a failed
+transfer, the remaining steps wait for the next run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.withhold_or_erase_requests import Publication
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError
+from .attachment_erasure import erasure_name
+from .attachment_upload import PublishedFiles, send_folder, send_list
+from .file_upload import Progress, send_objects
+from .model_upload import send_model
+from .thumbnails_and_privacy_warnings import send_references
+from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ..base.low_level_client import NodeApi
+    from ..batch.batch_reader import BatchFolder
+    from .batch_splitting_and_receipts import Part, StatementProgress
+    from .outbox import Draft, OutboxBatch
+
+_INTERRUPTED: Final = "the upload was interrupted"
+
+
+@dataclass(kw_only=True)
+class BatchUpload:
+    """The uploads of one batch whose statements the node has. `result` is valid even if `run` is cancelled."""
+
+    client: NodeApi
+    group: OutboxBatch
+    draft: Draft
+    parts: Sequence[Part]
+    first_part: StatementProgress
+    folder: BatchFolder | None
+    with_objects: bool | None
+    """Whether to upload the image files. None keeps the choice of the last submission."""
+    author: Callable[[], LedgerKey]
+    erased: Callable[[], Collection[bytes]]
+    """Reads the hashes of the files and parts that the user has erased so far."""
+    on_progress: Progress
+    warnings: list[str]
+    """The list to which warnings are added."""
+    result: UploadResult
+    is_repeat: bool = False
+    """Whether images were registered before, and so may have been erased or withdrawn on the chain."""
+
+    def __post_init__(self) -> None:
+        self._path = Path(self.draft.path) if self.folder is None else self.folder.path
+        self.listed: PublishedFiles | None = None
+        if self.draft.file_list is not None:
+            data = (None if self.folder is None else self.folder.file_list) or self.group.file_list()
+            self.listed = None if data is None else PublishedFiles(data, self._path)
+
+    async def run(self) -> None:
+        """Upload the images. A file list goes before them, so that no early reader gets them without their paths."""
+        listed, first = self.listed, self.first_part.id
+        if self.draft.file_list is None or first is None:
+            await self._send_objects()
+            await self._send_model()
+            return
+        if listed is None:
+            await self._send_images_only("the outbox has lost the file list; submit the folder again")
+            self.result = replace(self.result, attachments_failed=True)
+            return
+        with closing(listed):
+            if await in_thread(self._are_attachments_erased):
+                await self._send_images_only("they were erased")
+                return
+            try:
+                with suppress(ClientError):  # `send_folder` tries again, and reports it
+                    await send_list(self.client, first, listed)
+                await self._send_objects()
+            finally:
+                self.result = replace(self.result, attachments=_INTERRUPTED, attachments_failed=True)
+            if self.result.transfer_error is not None:
+                return
+            self.result, warning = await send_folder(
+                self.client, self.first_part.id or first, listed, self.result, self.on_progress
+            )
+        self.warnings += filter(None, (warning,))
+
+    async def _send_images_only(self, reason: str) -> None:
+        await self._send_objects()
+        self.result = replace(self.result, attachments=f"not uploaded: {reason}")
+        self.warnings.append(f"the file list and the attachments were {self.result.attachments}")
+
+    def _are_attachments_erased(self) -> bool:
+        erased = self.erased()
+        return erasure_name(self.group) in erased or all(part.records_root in erased for part in self.parts)
+
+    async def _send_model(self) -> None:
+        model, first = self.draft.published_model, self.first_part.id
+        if model is None or first is None:
+            return
+        self.result = replace(self.result, attachments=_INTERRUPTED, attachments_failed=True)
+        if await in_thread(self._are_attachments_erased):
+            self.result = replace(
+                self.result, attachments="not uploaded: it was erased", attachments_failed=False
+            )
+            return
+        if self.result.transfer_error is not None:
+            return
+        self.result, warning = await send_model(
+            self.client, first, model, folder=self._path, images=self.result, on_progress=self.on_progress
+        )
+        self.warnings += filter(None, (warning,))
+
+    async def _send_objects(self) -> None:
+        draft = self.draft
+        # The draft has the choice of the first submission, and a later one may have changed it.
+        was_wanted = draft.with_objects
+        if self.result.is_begun:
+            was_wanted = self.result.files_state is not UploadState.KEPT_BACK
+        wanted = was_wanted if self.with_objects is None else self.with_objects
+        leaves = draft.public or draft.sealed
+        if not leaves or not wanted:
+            self.result = UploadResult(skipped=KEPT_BACK if leaves else PRIVATE)
+            return
+        erased = frozenset(await in_thread(self.erased))
+        erased = erased.union(
+            *(part.payload.records.file_hashes() for part in self.parts if part.records_root in erased)
+        )
+        if draft.publication is Publication.UNPUBLISHED:
+            files = frozenset(self.group.records().file_hashes()) - erased
+            sent = await send_references(
+                self.client, draft, files, self.folder, self.author(), is_repeat=self.is_repeat
+            )
+            self.result = UploadResult.from_json(sent)
+            return
+        self.result = UploadResult(failed=len(self.group.records()), skipped=_INTERRUPTED)
+        sent = await send_objects(
+            self.client,
+            draft,
+            self.group.records(),
+            self.folder,
+            self.on_progress,
+            content_key=await in_thread(self._content_key) if draft.sealed else None,
+            erased=erased,
+            listed=self.listed,
+            is_repeat=self.is_repeat,
+        )
+        self.result = UploadResult.from_json(sent)
+        await self._send_labels(erased)
+
+    async def _send_labels(self, erased: frozenset[bytes]) -> None:
+        """Upload the labels that the batch publishes, unless one of its files is among the `erased`."""
+        recorded, first = self.draft.published_labels, self.first_part.id
+        if recorded is None or first is None:
+            return
+        from .label_upload import send_labels
+
+        images = self.result
+        if erased.isdisjoint((erasure_name(self.group), *self.group.records().file_hashes())):
+            self.result = replace(images, labels=f"not uploaded, because {_INTERRUPTED}", labels_failed=True)
+            if images.transfer_error is not None:
+                return
+            self.result = await send_labels(self.client, first, recorded, self._path, images)
+        else:
+            self.result = replace(images, labels=LABELS_ERASED)
+        if self.result.labels_state is not UploadState.HELD:
+            self.warnings.append(f"the published labels were {self.result.labels}")
+
+    def _content_key(self) -> bytes:
+        from ...keys.image_encryption import content_key
+
+        return content_key(self.author(), self.draft.manifest_hash)

@@ -1,0 +1,89 @@
+"""Sends files in requests that fit the line, so that a drop loses only a few seconds.
+
+Small files share a request. A larger one travels in pieces, and the node says how much of it has arrived.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from itertools import accumulate, takewhile
+from typing import IO, TYPE_CHECKING, Final
+
+from ....media.dataset.attachments import PIECE_BYTES, RecordedFile
+from ....media.files.file_sources import HEAD_BYTES
+from ..base.asyncio_bridge import in_thread
+from ..base.errors import ClientError
+from ..base.node_requests import NodeRefused
+
+if TYPE_CHECKING:
+    from ..base.low_level_client import NodeApi
+
+RESTARTS_MAX: Final = 2
+"""How often a file is begun again because the node has lost its earlier pieces, or found them damaged."""
+
+
+def fitting_count(sizes: Iterable[int], room_bytes: int) -> int:
+    """Return how many of the first files fit into one request."""
+    return sum(1 for _ in takewhile(lambda total: total <= room_bytes, accumulate(sizes)))
+
+
+async def send_in_pieces(
+    client: NodeApi,
+    stream: IO[bytes],
+    size_bytes: int,
+    *,
+    offset: int,
+    put: Callable[[int, bytes], Awaitable[object]],
+    received: Callable[[], Awaitable[int | None]],
+    advance: Callable[[int], object] = lambda _bytes: None,
+) -> None:
+    """Send a file from `offset` on. `put` sends one piece, and `received` asks the node where to continue."""
+    retries, restarts, furthest = client.retries(), 0, 0
+    while offset < size_bytes:
+        offset = 0 if offset < HEAD_BYTES else offset
+        piece = await in_thread(_read, stream, offset, min(client.upload_size.value, PIECE_BYTES))
+        try:
+            with client.upload_size.measuring(len(piece)):
+                await put(offset, piece)
+            offset += len(piece)
+            retries.reset()
+        except ClientError as error:
+            is_lost = isinstance(error, NodeRefused) and error.code in {"object-mismatch", "wrong-offset"}
+            if is_lost and offset and restarts < RESTARTS_MAX:
+                restarts += 1
+            else:
+                await retries.pause_or_raise(error)
+            before, offset = offset, await received() or 0
+            if offset < before and not is_lost and (restarts := restarts + 1) > RESTARTS_MAX:
+                raise
+        advance(max(offset - furthest, 0))
+        furthest = max(offset, furthest)
+
+
+async def attach_in_pieces(
+    client: NodeApi,
+    batch: bytes,
+    file: RecordedFile,
+    stream: IO[bytes],
+    *,
+    offset: int | None = None,
+    advance: Callable[[int], object] = lambda _bytes: None,
+) -> None:
+    """Send a file that a batch has attached. Without an `offset`, ask the node where to begin."""
+
+    async def received() -> int:
+        return (await client.missing_attachments(batch, [file])).get(file.digest, file.size_bytes) or 0
+
+    put, start = (
+        partial(client.put_attachment_piece, batch, file),
+        await received() if offset is None else offset,
+    )
+    await send_in_pieces(
+        client, stream, file.size_bytes, offset=start, put=put, received=received, advance=advance
+    )
+
+
+def _read(stream: IO[bytes], offset: int, size_bytes: int) -> bytes:
+    stream.seek(offset)
+    return stream.read(size_bytes)

@@ -1,0 +1,67 @@
+"""Limits an HTTP transfer by its progress, and not by its length. The node and the client use the same rule.
+
+A transfer starts with some seconds in hand, and its bytes earn more. It ends when no time is left: after a stall,
+or after it has stayed below the lowest rate for long enough.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Final
+
+from ...media.system.tcp_progress import tcp_progress
+
+LOWEST_BYTES_PER_SECOND: Final = 2_048
+"""A transfer earns one second for this many bytes."""
+CHECKS_PER_STALL: Final = 10
+
+
+class Stalled(TimeoutError):
+    """A transfer has stopped, or is slower than the lowest rate."""
+
+
+@asynccontextmanager
+async def stall_limit(
+    seconds: float | None, moved_bytes: Callable[[], int], *, by_average: bool = False
+) -> AsyncIterator[None]:
+    """Raise Stalled in the block if the counter `moved_bytes` grows too slowly. None means no limit.
+
+    A transfer never has more than `seconds` in hand, unless it is judged `by_average`. That suits a receiver whose
+    large buffers take data in rare bursts.
+    """
+    if seconds is None:
+        yield
+        return
+    loop, step_seconds, limit = asyncio.get_running_loop(), seconds / CHECKS_PER_STALL, asyncio.timeout(None)
+
+    def check(left_seconds: float, before: int) -> None:
+        nonlocal timer
+        moved = max(moved_bytes(), before)
+        # Steps are counted, so that a busy or suspended process does not blame the line.
+        left_seconds += (moved - before) / LOWEST_BYTES_PER_SECOND - step_seconds
+        if left_seconds < step_seconds / 2:
+            limit.reschedule(loop.time())
+        else:
+            kept_seconds = left_seconds if by_average else min(left_seconds, seconds)
+            timer = loop.call_later(step_seconds, check, kept_seconds, moved)
+
+    timer = loop.call_later(step_seconds, check, seconds, moved_bytes())
+    try:
+        async with limit:
+            yield
+    except TimeoutError:
+        if limit.expired():
+            raise Stalled from None
+        raise
+    finally:
+        timer.cancel()
+
+
+def sent_bytes(transport: asyncio.WriteTransport) -> int:
+    """Return a counter that grows as written data leaves the machine or, where the kernel does not say, the process."""
+    if transport.is_closing():
+        return 0
+    counters = tcp_progress(transport.get_extra_info("socket"))
+    return -transport.get_write_buffer_size() if counters is None else counters.sent_bytes
