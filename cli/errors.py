@@ -9,7 +9,6 @@ up in `EXIT_CODES_BY_CLASS`.
 
 import errno
 import re
-import shlex
 import sys
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -17,6 +16,7 @@ from typing import Final
 
 import click
 
+from ..media.system.command_lines import join_words
 from ..media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
 from ..media.system.systemd import Priority, with_priority
 from ..node.client.base.errors import (
@@ -206,13 +206,13 @@ def changed_command(options: Mapping[str, str | None], arguments: Sequence[str] 
         arguments = () if context is None else context.meta.get(ARGUMENTS, ())
     added = [word for pair in options.items() for word in pair if word is not None]
     if not arguments or any(re.match(r"--$|--seed|--sign-command|.*//[^/]*@", word) for word in arguments):
-        return f"run the command again with {shlex.join(added)}"
+        return f"run the command again with {join_words(added)}"
     kept = [
         word
         for before, word in zip(("", *arguments), arguments, strict=False)
         if options.get(before) is None and word.partition("=")[0] not in options
     ]
-    return f"run `{shlex.join(['facechain', *kept, *added])}`"
+    return f"run `{join_words(['facechain', *kept, *added])}`"
 
 
 def _explain(error: BaseException) -> tuple[str, str | None]:

@@ -73,7 +73,7 @@ _SECTIONS: Final = {
         "cli.operate.peers:peers": "List, add, remove and ban the peers of a running node.",
         "cli.operate.genesis_commands:network": "Create a network, or upgrade its protocol.",
         "cli.operate.db:db": "Check, repair, back up and prune a node's store.",
-        "cli.operate.doctor:doctor": "Find problems with a node, and say how to fix them.",
+        "cli.operate.doctor:doctor": "Find problems with a node or your installation.",
         "cli.operate.mining_benchmark:mine": "Measure how fast this machine mines.",
     },
     "Keys and roles": {
@@ -125,7 +125,19 @@ Every option can also be an environment variable, as in FACECHAIN_NODE_START_PEE
 SPELLINGS: Final = {"anonymise": "anonymize"}
 """Maps alternative spellings, which the help does not list, to command names."""
 
-ON_WINDOWS: Final = ("detect", "audit", "verify", "read", "mark", "certificate", "anonymize")
+ON_WINDOWS: Final = (
+    "list",
+    "fetch",
+    "generate",
+    "detect",
+    "audit",
+    "verify",
+    "read",
+    "mark",
+    "certificate",
+    "anonymize",
+    "doctor",
+)
 """The commands that also work on Windows. The others need Linux or macOS."""
 
 
@@ -266,10 +278,13 @@ def main() -> None:
 
 
 def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
-    if not IS_POSIX:  # Windows has no keys, nodes or test networks
-        return None
     if not (advice_of(error) or isinstance(error, click.MissingParameter)):
         return None
+    if not IS_POSIX:  # Windows has no keys, nodes or test networks
+        from ..node.client.base.node_requests import START_THE_NODE
+
+        is_down = advice_of(error) == START_THE_NODE
+        return "name a running node of the network with --api URL" if is_down else None
     from .next_steps import fitted_step
 
     return fitted_step(error, given)

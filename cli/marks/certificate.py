@@ -26,7 +26,7 @@ def certificate() -> None:
     """
 
 
-@certificate.command(epilog=examples("facechain certificate new 'Example GmbH'"))
+@certificate.command(epilog=examples('facechain certificate new "Example GmbH"'))
 @click.argument("name")
 @click.option("--days", type=click.IntRange(1, 3_650), default=365, help="How long the certificate is valid.")
 @data_dir_option

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..common.options import examples, json_option, node_settings_options
+from ..common.options import examples, is_typed, json_option, node_settings_options
 from ..common.output import columns, emit
 from ..errors import CommandError, ExitCode, NotFoundError
 
@@ -30,18 +30,23 @@ _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noq
 @node_settings_options
 @json_option
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
-    """Find problems with a node, and say how to fix them.
+    """Find problems with a node or your installation.
 
-    The command reads the same settings as `node start`. If the node is running, the command also queries its
-    API. It changes nothing, and exits with 2 if there is a problem.
+    The command says how to fix each. It reads the same settings as `node start`. If the node is running, the command also queries its
+    API. Without a node, it checks only the installation and your own files. It changes nothing, and exits with 2 if there is a problem.
     """
-    from ...node.maintenance.doctor_checks import CheckSeverity
+    from ...node.maintenance.doctor_checks import CheckSeverity, examine_user_files
+    from ...node.maintenance.doctor_installation import examine_installation, expects_node
     from ...node.settings.config import load_config
     from ...node.settings.run_as_data_dir_owner import acting_for_owner
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
     with acting_for_owner(settings.data_dir):
-        findings = _examine(settings)
+        if expects_node(settings, is_named=is_typed("data_dir") or config is not None):
+            findings = _examine(settings)
+        else:
+            findings = [*examine_installation(settings), *examine_user_files(settings)]
+            findings += _examine_batch_folders(settings.layout)
     rows = [(item.name, item.state, item.found) for item in findings]
     lines = columns(("CHECK", "RESULT", "FOUND"), rows)
     lines += [f"{item.name}: {item.cure}" for item in findings if item.cure]

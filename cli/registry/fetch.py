@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from ...media.system.command_lines import join_words
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 @click.command(
     epilog=examples(
-        "facechain fetch 'https://node.example/statement/9c1e…47?network=5b02…e8'",
+        'facechain fetch "https://node.example/statement/9c1e…47?network=5b02…e8"',
         "facechain fetch 9c1e04b7d2a3 --out faces/ --api https://node.example --trust-network genesis.json",
         "facechain fetch --from faces.fcproof --out faces/ --trust-network genesis.json",
     )
@@ -144,11 +144,15 @@ def _suggest_check(fetched: FetchedBatch, check: list[str]) -> None:
         options += ["--regenerate", "--generator", str(fetched.path / fetched.model_file)]
     elif fetched.is_model_published:
         say("The author has published the model. To get it too, add --include-model.")
-    command = shlex.join(["facechain", *check[:2], *options, *check[2:]])
+    command = join_words(["facechain", *check[:2], *options, *check[2:]])
     say_command(f"Fetching does not prove that the images are synthetic. Next: {command}")
 
 
 def _say_how_to_complete(fetched: FetchedBatch) -> None:
+    if fetched.unsupported_paths:
+        say(
+            "To get every file, fetch on Linux or into WSL's home folder. To verify this folder, add --subset."
+        )
     if fetched.attachments is not None and (fetched.missing or fetched.missing_attachments):
         say(
             "To get the missing files, try again later or with the author's node. If the author hands them out elsewhere, name their folder with --out."
@@ -242,11 +246,9 @@ def _absent_images(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple
             )
     for missing in filter(None, (fetched.missing, fetched.missing_attachments)):
         yield "missing", f"{len(missing):,}: {join_names(missing)}"
-    for reason in dict.fromkeys(fetched.failed.values()):
-        yield (
-            "failed",
-            f"{join_names([name for name, why in fetched.failed.items() if why == reason])}: {reason}",
-        )
+    for row, reasons in (("not written", fetched.unsupported_paths), ("failed", fetched.failed)):
+        for reason in dict.fromkeys(reasons.values()):
+            yield row, f"{join_names([name for name, why in reasons.items() if why == reason])}: {reason}"
 
 
 def _labels(fetched: FetchedBatch) -> Iterator[tuple[str, object]]:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
 from ...media.dataset.link import is_web_address
+from ...media.system.command_lines import join_words
 from ...node.client.base.node_url import without_credentials
 from ..common.options import api_option, data_dir_option, examples, is_typed, json_option
 from ..common.output import emit, say, say_command
@@ -72,18 +72,18 @@ def list_command(
     say("This list is the node's word, and is not checked.")
     same_node = [*_if_typed("api", without_credentials(api)), *_if_typed("data-dir", str(data_dir.root))]
     if (example := fetch_argument(page.data_sets, with_links=with_links)) is not None:
-        say_command(f"To download and check one: {shlex.join(['facechain', 'fetch', example, *same_node])}")
+        say_command(f"To download and check one: {join_words(['facechain', 'fetch', example, *same_node])}")
     if page.next_before is not None:
         options = ["--before", str(page.next_before), *_if_typed("limit", str(limit)), *same_node]
         options += ["--verbose"] if verbose else []
         end = ["--"] * any(word.startswith("-") for word in words)
         say_command(
-            f"{len(page.data_sets):,} of {page.total:,} shown. Next page: {shlex.join(['facechain', 'list', *options, *end, *words])}"
+            f"{len(page.data_sets):,} of {page.total:,} shown. Next page: {join_words(['facechain', 'list', *options, *end, *words])}"
         )
 
 
 def _list_node(address: str) -> str:
-    return shlex.join(
+    return join_words(
         ["facechain", "list", "--api", without_credentials(address).partition("/statement/")[0]]
     )
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...media.dataset.link import BatchLink
+from ...media.system.command_lines import in_turn, join_words
 from ...node.client.base.node_url import base_url, without_credentials
 from ..common.options import is_typed
 from ..common.trusted_network import is_api_named, trusted_network
@@ -70,7 +70,7 @@ class NextCommands:
         # A node would send the marked files and the published labels again. The proof file gives neither.
         proof_file = self._unused(name, ".fcproof")
         save = _command("audit", link, "--no-regenerate", "--proof", proof_file, *api, *options)
-        return f"{save}; {_command('fetch', '--from', proof_file, *out, *options)}"
+        return in_turn(save, _command("fetch", "--from", proof_file, *out, *options))
 
     def verify(self, subject: str, flags: Sequence[str], *, is_node_gone: bool) -> str | None:
         """Return the command that checks an argument of `audit` without a node, or None if no proof is at hand.
@@ -115,4 +115,4 @@ def _argument(path: Path) -> str:
 
 
 def _command(*words: str) -> str:
-    return shlex.join(["facechain", *words])
+    return join_words(["facechain", *words])

@@ -1,9 +1,21 @@
-"""Splits and quotes command lines. On Windows, a backslash belongs to a path, and only double quotes are common."""
+"""Splits and quotes command lines.
+
+On Windows, a backslash belongs to a path, and cmd.exe knows only double quotes. Most lines suit both that shell and
+PowerShell. Where none can, the line is for the shell that started this process.
+"""
 
 import re
 import shlex
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Final
+from urllib.parse import quote
 
 from .platforms import IS_POSIX
+
+_SPECIAL_IN_POWERSHELL: Final = "[$`\u201c-\u201e]"
+"""What PowerShell interprets between double quotes. It takes typographic quotes for plain ones."""
+_SINGLE_QUOTES: Final = "['\u2018-\u201b]"
 
 
 def split_words(command: str) -> list[str]:
@@ -19,4 +31,42 @@ def quote_word(word: str) -> str:
     """Quote a path or an argument, if necessary, for a command that the user will paste into a shell."""
     if IS_POSIX:
         return shlex.quote(word)
-    return word if re.fullmatch(r"[\w.:\\/-]+", word) else f'"{word}"'
+    if re.fullmatch(r"[\w.:\\/-]+", word):
+        return word
+    if re.search(_SPECIAL_IN_POWERSHELL, word) and _runs_in_powershell():
+        return "'" + re.sub(_SINGLE_QUOTES, r"\g<0>\g<0>", word) + "'"
+    # Programs take a backslash before a quote for an escape.
+    return '"' + re.sub(r'(\\+)(?="|\Z)', r"\1\1", word).replace('"', '""') + '"'
+
+
+def join_words(words: Iterable[str]) -> str:
+    """Return a command line, or its arguments, for the user's shell."""
+    return " ".join(map(quote_word, words))
+
+
+def quote_program(path: str) -> str:
+    """Quote the first word of a command. PowerShell runs a quoted one only after `&`, which cmd.exe refuses."""
+    quoted = quote_word(path)
+    return f"& {quoted}" if not IS_POSIX and quoted != path and _runs_in_powershell() else quoted
+
+
+def in_turn(first: str, second: str) -> str:
+    """Return one line that runs two commands. No separator works in both cmd.exe and Windows PowerShell."""
+    return f"{first}; {second}" if IS_POSIX or _runs_in_powershell() else f"{first} & {second}"
+
+
+def quote_url(url: str) -> str:
+    """Quote a URL for a reader whose shell is unknown. What any shell expands in double quotes is percent-encoded."""
+    encoded = quote(url, safe=":/[]%+?=")
+    return encoded if re.fullmatch(r"[\w.:/-]+", encoded) else f'"{encoded}"'
+
+
+def _runs_in_powershell() -> bool:
+    """Return whether the nearest shell among this process's ancestors is PowerShell."""
+    import psutil
+
+    with suppress(psutil.Error, OSError):
+        for parent in psutil.Process().parents():
+            if (name := parent.name().lower().removesuffix(".exe")) in {"cmd", "powershell", "pwsh"}:
+                return name != "cmd"
+    return False

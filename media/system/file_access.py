@@ -7,6 +7,7 @@ rename or remove an open file, and forbids some characters in names.
 import errno
 import os
 import re
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -22,7 +23,10 @@ NO_LINK_OR_WAIT: Final[int] = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONB
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _UNNAMED: Final[int] = getattr(os, "O_TMPFILE", 0)
 _SYNC_UNAVAILABLE: Final = {errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOSYS, errno.ENOTSUP}
-_INVALID_ON_WINDOWS: Final = r'(?i)[\x00-\x1f<>:"|?*\\]|[. ]\Z|\A(?=(CON|PRN|AUX|NUL|COM\d|LPT\d) *(\.|\Z)).'
+_INVALID_ON_WINDOWS: Final = (
+    r'(?i)[\x00-\x1f<>:"|?*\\]|[. ]\Z|\A(?=(CON|CONIN\$|CONOUT\$|PRN|AUX|NUL|(COM|LPT)[\d¹²³]) *(\.|\Z)).'
+)
+_WINDOWS_PATH_MAX: Final = 259
 
 
 def open_descriptor(path: Path | str, flags: int, mode: int = 0o666) -> int:
@@ -137,6 +141,22 @@ def write_unnamed(folder: str, path: Path | str, mode: int, write: Callable[[str
 def is_valid_on_windows(name: str) -> bool:
     """Return whether Windows allows this name for a file or a folder."""
     return re.search(_INVALID_ON_WINDOWS, name) is None
+
+
+def is_too_long(path: str) -> bool:
+    """Return whether an absolute path exceeds the limit that Windows has unless long paths are enabled."""
+    is_long = not IS_POSIX and len(path.encode("utf-16-le", "surrogatepass")) // 2 > _WINDOWS_PATH_MAX
+    return is_long and not _are_long_paths_enabled()
+
+
+def _are_long_paths_enabled() -> bool:
+    if sys.platform == "win32":
+        import winreg
+
+        place = r"SYSTEM\CurrentControlSet\Control\FileSystem"
+        with suppress(OSError), winreg.OpenKey(winreg.HKEY_LOCAL_MACHINE, place) as key:
+            return bool(winreg.QueryValueEx(key, "LongPathsEnabled")[0])
+    return False
 
 
 def valid_file_name(name: str) -> str:

@@ -11,7 +11,7 @@ import sys
 from contextlib import suppress
 from typing import Final
 
-from .command_lines import quote_word
+from .command_lines import quote_program, quote_word
 
 DISTRIBUTION: Final = "facechain-node"
 
@@ -39,6 +39,11 @@ def install_hint(extra: str, *, for_others: bool = False) -> str:
     if not packages:
         return f"install the extra '{extra}'"
     return f"install the extra '{extra}' with: {_pip('install', *packages)}"
+
+
+def reinstall_hint(package: str) -> str:
+    """Return advice on replacing the files of a damaged package."""
+    return f"run: {_pip('install', '--force-reinstall', package)}"
 
 
 def installed_opencv() -> dict[str, str]:
@@ -92,5 +97,9 @@ def _pip(action: str, *packages: str) -> str:
     from importlib.util import find_spec
 
     python = quote_word(sys.executable)
-    program = f"{python} -m pip {action}" if find_spec("pip") else f"uv pip {action} --python {python}"
+    program = (
+        f"{quote_program(sys.executable)} -m pip {action}"
+        if find_spec("pip")
+        else f"uv pip {action} --python {python}"
+    )
     return " ".join((program, *map(quote_word, packages)))

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
 from ..pixels.pixel_hashing import Pixels
-from ..system.command_lines import quote_word
+from ..system.command_lines import quote_program
 from ..system.install_hints import install_hint
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
@@ -146,5 +146,5 @@ def _models_error(folder: Path, content: str) -> MarkError:
         "Adobe's TrustMark models were not found, and facechain does not download them automatically: "
         f"{folder} has {content}",
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
-        f'{quote_word(sys.executable)} -c "{fetch}"',
+        f'{quote_program(sys.executable)} -c "{fetch}"',
     ).with_values(expected=f"{', '.join(MODELS)} in {folder}", got=content)

@@ -121,6 +121,14 @@ def examine_files(config: NodeConfig) -> Iterator[DoctorFinding]:
     yield from _certificates(config)
 
 
+def examine_user_files(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check the keys and certificates in a data directory that has no node."""
+    if config.data_dir.is_dir():
+        yield from examine_owner(config)
+        yield _secrets(config)
+        yield from _certificates(config)
+
+
 def examine_opencv() -> Iterator[DoctorFinding]:
     """Check that exactly one package provides OpenCV's module `cv2`, and that the module's files are there."""
     if installed := installed_opencv():
@@ -255,6 +263,11 @@ def _folder(config: NodeConfig) -> DoctorFinding:
     if not root.is_dir():
         cure = "if the node runs as a service, name its --data-dir; otherwise start the node once"
         return problem("data directory", f"{root} does not exist", cure)
+    return _secrets(config)
+
+
+def _secrets(config: NodeConfig) -> DoctorFinding:
+    root = config.data_dir
     if paths := config.layout.open_secrets():
         names = [str(path.relative_to(root)) for path in paths]
         report = problem if {"keys", *_NEEDED}.intersection(names) else warning

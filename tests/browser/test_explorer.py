@@ -159,7 +159,7 @@ async def test_batch_page_shows_images_on_the_first_screen(browser: Browser, tmp
         page = await context.new_page()
         await page.goto(served.server.url)
         await page.click(".set h3 a")
-        assert await page.inner_text(".command code") == f"facechain fetch '{page.url}'"
+        assert await page.inner_text(".command code") == f'facechain fetch "{page.url}"'
         for width in (320, 1280):
             await page.set_viewport_size({"width": width, "height": 560})
             box = await page.locator("img.face").first.bounding_box()

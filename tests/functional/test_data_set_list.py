@@ -191,7 +191,7 @@ async def test_title_and_host_stay_text_in_pages_and_commands(public_url):
             assert f"account/{SUBMITTER.public.hex()}" in page
         command = html.unescape(re.sub("<.*?>", "", re.findall('"command">(.*?)</p>', pages[-1])[0]))
         node, network = public_url or "http://a%27%24%28b%29", served.node.chain.network_id.hex()
-        assert command == f"facechain fetch '{node}{path}?network={network}'"
+        assert command == f'facechain fetch "{node}{path}?network={network}"'
 
 
 async def test_only_the_built_in_weights_get_the_figures_of_their_card():

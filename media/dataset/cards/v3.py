@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar, Final
@@ -104,6 +105,10 @@ class Wording3(v2.Wording2):
             return replace(PORTRAITS, lineage=(*_TRAINING, _RESTRICTED.format("ImageNet and VGG Face")))
         sex, _, *others = PORTRAITS.biases
         return replace(PORTRAITS, biases=(sex, _SKIN_IN_STUDIO, *_STUDIO_BIASES, *others))
+
+    def _node(self, link: str | None, /) -> str:
+        """Use double quotes, the only ones of cmd.exe, unless a shell would expand something between them."""
+        return re.sub(r"\A'([\w.:/~%+\[\]-]+)'\Z", r'"\1"', super()._node(link), flags=re.ASCII)
 
     def _offline_check(self, command: str, /) -> Iterable[str]:
         shown, *others = super()._offline_check(command)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import shlex
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from ....media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
+from ....media.system.command_lines import join_words
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
 from .node_url import without_credentials
@@ -77,7 +77,7 @@ async def read_batch_id(client: NodeApi, given: bytes | str) -> bytes:
             advice="to follow a link that you trust, pass read_link(text)",
         ).with_values(expected=f"{HASH_DIGITS} hex digits", got=repr(text))
     if (start := parse_short_id(text)) is None:
-        search = shlex.join(["facechain", "list", *text.replace("-", " ").split()])
+        search = join_words(["facechain", "list", *text.replace("-", " ").split()])
         is_title = text.isprintable() and not re.search(r"/|[0-9a-fA-F]{8}|^[0-9a-fA-F ]*$", text)
         raise UsageError(
             f"{text[:80]!r} is not the id of a batch, of {SHORT_ID_DIGITS} to {HASH_DIGITS} hex digits: "

@@ -32,7 +32,7 @@ from ..base.errors import CheckFailedError, NotFoundError, RefusedError
 from ..base.node_requests import NodeRefused
 from .data_set_files import create_folder
 from .listed_files import AttachmentFiles, ListedImageFiles
-from .tree_writer import TreeWriter
+from .tree_writer import IN_THE_WAY, TreeWriter
 
 if TYPE_CHECKING:
     from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
@@ -236,10 +236,13 @@ class AuthorsFolder:
 
     def added_to(self, found: FetchedBatch, attachments: AttachmentFiles) -> FetchedBatch:
         """Return the result for the images, with that for the other files."""
+        failed = {**found.failed, **attachments.failed}
+        unsupported = self._tree.unsupported(path for path, reason in failed.items() if reason == IN_THE_WAY)
         return replace(
             found,
             attachments=attachments.present,
             missing_attachments=tuple(attachments.missing),
-            failed={**found.failed, **attachments.failed},
+            unsupported_paths=unsupported,
+            failed={path: reason for path, reason in failed.items() if path not in unsupported},
             warnings=(*found.warnings, *self._warnings),
         )

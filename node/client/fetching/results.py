@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
@@ -65,6 +65,8 @@ class FetchedBatch:
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
     """The attachments, the file list or the requested model, if the node did not send them."""
+    unsupported_paths: Mapping[str, str] = field(default_factory=dict)
+    """The paths of a published folder that this system cannot have, each with the reason."""
     is_model_published: bool = False
     model_file: str | None = None
     """The name of the generator's file in the folder, if it was requested and has the registered hash."""
@@ -87,7 +89,7 @@ class FetchedBatch:
         if len(self.withdrawn) == self.registered:
             return ExitCode.WITHDRAWN
         if self.registration is Result.VERIFIED and (
-            self.missing or self.missing_attachments or not self.images
+            self.missing or self.missing_attachments or self.unsupported_paths or not self.images
         ):
             return ExitCode.NOT_FOUND
         return self.registration.exit_code

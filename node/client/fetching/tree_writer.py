@@ -5,7 +5,7 @@ names. All files get one particular time of modification. That marks a file as w
 since, and only such a file is ever repaired or deleted.
 """
 
-# ruff: noqa: PTH102, PTH104, PTH106, PTH108, PTH112, PTH123 - paths as objects would double the time for small files
+# ruff: noqa: PTH102, PTH104, PTH106, PTH108, PTH112, PTH123, PTH208 - paths as objects would double the time for small files
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import stat
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import IO, Final
 
@@ -24,15 +24,16 @@ from ....media.dataset.file_list import ListedFile
 from ....media.files.atomic_write import Durability, write_file
 from ....media.files.bounded_read import read_file
 from ....media.files.cut_short import is_cut_short
-from ....media.files.listed_paths import clashing
+from ....media.files.listed_paths import clashing, with_folders
 from ....media.files.synced import sync_files
-from ....media.system.file_access import NO_LINK_OR_WAIT, open_descriptor, valid_file_name
+from ....media.system.file_access import NO_LINK_OR_WAIT, is_too_long, open_descriptor, valid_file_name
 
 IN_THE_WAY: Final = (
     "a changed file, a link or a name that clashes or is illegal here is in the way, and was left as it is; "
     "move it away and fetch again"
 )
 
+_TEMPORARY_NAME_CHARACTERS: Final = 31
 _DAY_SECONDS: Final = 86_400
 _BAD_NAME: Final = frozenset({errno.EEXIST, errno.EINVAL, errno.EILSEQ, errno.ENAMETOOLONG})
 _NO_HARD_LINKS: Final = frozenset({errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EINVAL})
@@ -65,20 +66,44 @@ class TreeWriter:
     def _place(self, path: str, *, create: bool = False) -> str | None:
         """Return where a file is, or None if the way there is not through real folders. `create` makes missing ones."""
         folder, _, name = path.rpartition("/")
-        if valid_file_name(name) != name:
+        if valid_file_name(name) != name or (create and self._is_too_long(path)):
             return None
         if folder not in self._folders:
             if (above := self._place(folder, create=create)) is None:
                 return None
             if create:
                 _unless_bad_name(lambda: os.mkdir(above))
-            # On Windows, this also finds a junction, and the short name of a hidden folder.
-            if not os.path.isdir(above) or os.path.normcase(os.path.realpath(above)) != os.path.normcase(
-                above
-            ):
+            if not _is_real_folder(above):
                 return None
             self._folders.add(folder)
         return f"{self._root}/{path}"
+
+    def _is_too_long(self, path: str) -> bool:
+        """A file is first written under a temporary name in its folder, which must fit too."""
+        spare = max(_TEMPORARY_NAME_CHARACTERS - len(path.rpartition("/")[2]), 0)
+        return is_too_long(f"{self._root}/{path}{'_' * spare}")
+
+    def unsupported(self, paths: Iterable[str]) -> dict[str, str]:
+        """Given paths that could not be written, return those that this system cannot have, each with the reason."""
+        names_in = cache(lambda folder: frozenset(os.listdir(f"{self._root}/{folder}")))
+
+        def is_taken(path: str) -> bool:
+            folder, _, name = path.rpartition("/")
+            return path in self._clashing and self.exists(path) and name not in names_in(folder)
+
+        reasons = {}
+        for path in paths:
+            if any(valid_file_name(name) != name for name in path.split("/")):
+                reasons[path] = "Windows does not allow such a name"
+            elif self._is_too_long(path):
+                reasons[path] = (
+                    "the path is too long; choose a shorter --out, or enable long paths in Windows"
+                )
+            elif any(map(is_taken, with_folders([path]))):
+                reasons[path] = (
+                    "this disk takes the name for another one, which differs only in case or encoding"
+                )
+        return reasons
 
     def _state(self, path: str) -> os.stat_result | None:
         with suppress(OSError):
@@ -179,6 +204,11 @@ class TreeWriter:
                 os.rmdir(f"{self._root}/{path}")
                 self._folders.discard(path)
         return True
+
+
+def _is_real_folder(place: str) -> bool:
+    """Refuse a link. On Windows, also refuse a junction, a short name, and a folder whose name has another case."""
+    return os.path.isdir(place) and os.path.realpath(place) == os.path.normpath(place)
 
 
 def _unless_bad_name(create: Callable[[], None]) -> bool:

@@ -58,8 +58,8 @@ const root = document.documentElement.dataset.root;
 // Behind a proxy, only the browser knows the address that a command must name.
 for (const place of document.querySelectorAll("[data-node-url], [data-link-node]")) {
   const { origin, pathname } = new URL(root, location.href);
-  const url = (origin + pathname.replace(/\/$/, "")).replaceAll("'", "%27");
-  place.textContent = place.matches("[data-link-node]") || /^[\w:/.-]+$/.test(url) ? url : `'${url}'`;
+  const url = (origin + pathname.replace(/\/$/, "")).replace(/["'$`!]/g, (sign) => `%${sign.charCodeAt(0).toString(16)}`);
+  place.textContent = place.matches("[data-link-node]") || /^[\w:/.-]+$/.test(url) ? url : `"${url}"`;
 }
 
 // Commands, links and long hashes can be copied. Browsers give the clipboard to pages from https or this machine only; others select.

@@ -1,0 +1,70 @@
+"""Checks a machine without a node for `facechain doctor`, such as that of somebody who fetches and verifies."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Iterator
+from importlib import import_module
+from typing import Final
+
+from ...media.errors import MissingPackageError
+from ...media.system.install_hints import installed_onnx_runtimes, reinstall_hint
+from ...media.system.platforms import IS_POSIX
+from ..settings.config import NodeConfig
+from ..settings.shipped_units import SERVICE_DATA_DIR
+from .doctor_checks import DoctorFinding, examine_onnx_runtime, examine_opencv, good, problem, warning
+
+_COMPILED: Final = {
+    "aiohttp": "aiohttp",
+    "cryptography.x509": "cryptography",
+    "nacl.signing": "pynacl",
+    "numpy": "numpy",
+    "PIL.Image": "Pillow",
+}
+"""The modules with compiled code that fetching and verifying need, each with its package."""
+
+
+def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
+    """Return whether `doctor` must check a node. `is_named` says that the command line names the data directory."""
+    layout = config.layout
+    traces = (config.genesis_file, layout.config_file, layout.store, layout.log_file, layout.objects)
+    try:
+        if config != NodeConfig(data_dir=config.data_dir) or any(path.exists() for path in traces):
+            return IS_POSIX
+        if layout.fetched.exists() or layout.audits.exists():
+            return False
+    except PermissionError:  # it belongs to a service
+        return IS_POSIX
+    # The operator may have mistyped the directory, or left out that of the service.
+    return IS_POSIX and (is_named or SERVICE_DATA_DIR.is_dir())
+
+
+def examine_installation(config: NodeConfig) -> Iterator[DoctorFinding]:
+    """Check that the packages load. No connection is made."""
+    yield good("Python", platform.python_version())
+    broken = list(_broken_packages())
+    yield from broken or [good("packages", "those for fetching and verifying can be loaded")]
+    yield from examine_opencv()
+    if not broken:
+        yield from list(examine_onnx_runtime()) or [_onnx_runtime()]
+    yield good("node", f"none in {config.data_dir}, and fetching and verifying need none")
+
+
+def _broken_packages() -> Iterator[DoctorFinding]:
+    for module, package in _COMPILED.items():
+        try:
+            import_module(module)
+        except ImportError as error:
+            yield problem(package, f"it cannot be loaded: {error}", reinstall_hint(package))
+
+
+def _onnx_runtime() -> DoctorFinding:
+    from ...media.onnx_network import runtime_version  # noqa: PLC0415 - loads NumPy
+
+    try:
+        return good("ONNX Runtime", runtime_version())
+    except MissingPackageError as error:
+        report = problem if installed_onnx_runtimes() else warning
+        return report(
+            "ONNX Runtime", "it cannot be loaded, so portraits cannot be generated or proven", error.hint
+        )
