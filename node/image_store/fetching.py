@@ -81,6 +81,7 @@ class ImageFetcher:
             missing=self._missing,
             has_peers=lambda: self._fetch.has_peers,
             ask_peers=self._ask_peers,
+            is_arriving=self._fetch.is_arriving,
         )
         self._wake = asyncio.Event()
         self._paused_until = self._fit_at = 0.0

@@ -11,8 +11,8 @@ import asyncio
 import math
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from ...consensus.base.errors import ConsensusError
@@ -34,6 +34,7 @@ ROUNDS_PER_MINUTE: Final = 2_400
 ROUND_PAUSES_SECONDS: Final = (0.0, 0.1, 0.3, 0.6)
 """The pause before each round of requests for one file, in which the peers can fetch it from theirs."""
 SEARCH_SECONDS: Final = 10.0
+"""How long a caller waits. The search goes on while the file arrives, so that a later caller gets it."""
 FAILED_SECONDS: Final = 3 * SEARCH_SECONDS
 """For so long, a failed search is not repeated for a peer, so that a request cannot circle among the nodes."""
 UNAVAILABLE_SECONDS: Final = 3_600.0
@@ -55,10 +56,12 @@ class OnDemandFetcher:
         missing: MissingImages,
         has_peers: Callable[[], bool],
         ask_peers: Callable[[WantedFiles], Awaitable[bytes | None]],
+        is_arriving: Callable[[bytes], bool] = lambda _digest: False,
     ) -> None:
         """`ask_peers` asks each peer at most once for a file, and stores and returns it."""
         self._folders, self._missing = folders, missing
         self._has_peers, self._ask_peers = has_peers, ask_peers
+        self._is_arriving = is_arriving
         self._rounds = TokenBucket(ROUNDS_PER_MINUTE, time.monotonic())
         self._bytes = ByteAllowance(FILE_BURST_BYTES // 2, FILE_BYTES_PER_SECOND, time.monotonic())
         self._turn = asyncio.Lock()
@@ -102,9 +105,11 @@ class OnDemandFetcher:
             )  # its callers may be gone
         self._waiting += 1
         try:
-            await asyncio.wait([search])
+            await asyncio.wait([search], timeout=SEARCH_SECONDS)
         finally:
             self._waiting -= 1
+        if not search.done():
+            raise _too_slow()
         if search.cancelled():
             raise FetchBusy("this node is stopping")
         return search.result()
@@ -142,7 +147,7 @@ class OnDemandFetcher:
         digest, data = wanted.missing[0], None
         is_repeat = self._has_failed(digest)
         try:
-            async with asyncio.timeout(SEARCH_SECONDS):
+            async with self._until_stalled(digest):
                 for pause in ROUND_PAUSES_SECONDS[
                     : 1 if is_repeat or self._missing.is_unlikely(wanted) else None
                 ]:
@@ -152,7 +157,7 @@ class OnDemandFetcher:
                         self._bytes.take(len(data))
                         return data
         except TimeoutError:
-            raise FetchBusy(f"this node could not fetch the file within {SEARCH_SECONDS:g} s") from None
+            raise _too_slow() from None
         finally:
             del self._searches[digest]
             if data is None and not is_repeat:
@@ -160,7 +165,29 @@ class OnDemandFetcher:
         self.note_unavailable((digest,))
         return None
 
+    @asynccontextmanager
+    async def _until_stalled(self, digest: bytes) -> AsyncIterator[None]:
+        """Raise TimeoutError once the file has not been seen arriving for `SEARCH_SECONDS`."""
+        loop = asyncio.get_running_loop()
+
+        def look() -> None:
+            nonlocal timer
+            if self._is_arriving(digest) and not limit.expired():
+                limit.reschedule(loop.time() + SEARCH_SECONDS)
+            timer = loop.call_later(SEARCH_SECONDS / 4, look)
+
+        async with asyncio.timeout(SEARCH_SECONDS) as limit:
+            timer = loop.call_later(SEARCH_SECONDS / 4, look)
+            try:
+                yield
+            finally:
+                timer.cancel()
+
     async def _wait_for_allowance(self) -> None:
         async with self._turn:
             while not (self._bytes.has_left(time.monotonic()) and self._rounds.take(time.monotonic())):  # noqa: ASYNC110 - it waits for time, not for an event
                 await asyncio.sleep(60 / ROUNDS_PER_MINUTE)
+
+
+def _too_slow() -> FetchBusy:
+    return FetchBusy(f"this node could not fetch the file within {SEARCH_SECONDS:g} s")

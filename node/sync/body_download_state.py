@@ -45,6 +45,8 @@ class Download:
     ready: ReadyBlock | None = None
     asked: float = 0.0
     """Monotonic time of the latest request for this body."""
+    is_line_slow: bool = False
+    """Whether a second peer was asked for a part of this body, and was no faster than the first."""
 
     @property
     def size_bytes(self) -> int:

@@ -25,6 +25,7 @@ from .body_download_state import Download, Downloads, ReadyBlock
 from .download_stall_detection import WindowStall
 from .limits_and_peer_state import BodyRequest, ChainPort, SyncLimits, SyncPeer
 from .relay_counts import RelayCounts
+from .request_timeouts import SHARED_LINE_SECONDS
 
 EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
 
@@ -74,7 +75,7 @@ class BodyRequester:
             stalls, pending, peer, nodes = candidates.pop(
                 candidates.index(min(candidates, key=lambda item: item[:3]))
             )
-            node = next((item for item in nodes if self._may_ask(peer, item)), None)
+            node = next((item for item in nodes if self._may_ask(peer, item, now)), None)
             sealed = None if node is None else self._chain.sealed_header(node.hash)
             if sealed is None:
                 continue
@@ -133,9 +134,19 @@ class BodyRequester:
         download = self.downloads.get(node.hash)
         return download is None or (download.owner is None and download.ready is None)
 
-    def _may_ask(self, peer: PeerId, node: HeaderNode) -> bool:
+    def _may_ask(self, peer: PeerId, node: HeaderNode, now: float) -> bool:
         state = self._peers[peer]
-        return self._is_unrequested(node) and node.hash not in state.in_flight and state.may_have(node)
+        if not self._is_unrequested(node) or node.hash in state.in_flight:
+            return False
+        return state.may_have(node) and not self._is_worth_waiting(node.hash, now)
+
+    def _is_worth_waiting(self, block_hash: bytes, now: float) -> bool:
+        """Return whether a body is arriving over a line that a second request would only slow down."""
+        download = self.downloads.get(block_hash)
+        if download is None or not download.is_line_slow or now - download.asked >= SHARED_LINE_SECONDS:
+            return False
+        senders = (state for state in self._peers.values() if block_hash in state.in_flight)
+        return any(state.clock.is_transferring() for state in senders)
 
     def _ask(
         self,

@@ -232,6 +232,8 @@ class BodySync(BodyRequester):
             return self.schedule(now)  # another peer completed the body or sent invalid data for it
         if done := self._finish(download, peer, now):
             return done + self.schedule(now)
+        if download.owner is not None and state.clock.is_transferring():
+            download.is_line_slow |= self._peers[download.owner].clock.is_transferring()
         if download.owner is not None or not self._budget.has_room(assembly):
             return self.schedule(now)
         return [self._ask(peer, download, assembly, now, since=since, whole=whole)]

@@ -15,7 +15,6 @@ from itertools import islice
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256
-from ..bounded_dict import put_bounded
 from ..wire.length_prefixed_files import split_objects
 from ..wire.limits import (
     FILE_PEERS_ASKED,
@@ -26,6 +25,7 @@ from ..wire.limits import (
 )
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from .actions import Action, PeerId, Punish, Send
+from .partial_files import PartialFile, PartialFiles
 from .request_timeouts import ReplyClock
 
 BAD_FILE = "bad-file"
@@ -159,16 +159,8 @@ class _ImageRequest:
     """Maps the hash of each requested image file to its key in `WantedFiles.missing`, in the order of the request."""
     asked: float
     is_late: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class _PartialFile:
-    """The part received so far of a file that is too large for one reply."""
-
-    name: bytes
-    data: bytes
-    is_taken_over: bool = False
-    """Whether it was begun on another connection, so that a wrong hash need not be this peer's fault."""
+    part: PartialFile | None = None
+    """The part of a file that the reply is to continue."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -181,7 +173,8 @@ class _FetchPeer:
 
     The peer gets no new request until the caller reports, with `FileFetch.on_kept`, that they are stored.
     """
-    part: _PartialFile | None = None
+    takes_over: bool = True
+    """Whether this peer is asked to continue files that began on other connections."""
     seconds: float = 0.0
     """Seconds that the peer took to answer its last file request."""
 
@@ -190,9 +183,10 @@ class _FetchPeer:
         """Whether the peer's pending file request has timed out."""
         return self.request is not None and self.request.is_late
 
-    def own_seconds(self, asked: float, now: float) -> float:
-        """Return the age of a request, less the time that earlier requests or a slow line account for."""
-        return now - asked - self.clock.waited(asked) - self.clock.extra_seconds(MAX_FILE_CHUNK_BYTES)
+    def is_overdue(self, asked: float, timeout: float, now: float, *, is_needed: bool) -> bool:
+        """Return whether a request has timed out. A slow transfer excuses a peer only if it `is_needed`."""
+        extra = self.clock.extra_seconds(MAX_FILE_CHUNK_BYTES) if is_needed else 0.0
+        return now - asked - self.clock.waited(asked) >= timeout + extra
 
 
 class FileFetch:
@@ -214,8 +208,7 @@ class FileFetch:
         self._limits = limits
         self._peers: dict[PeerId, _FetchPeer] = {}
         self._searches: dict[Place, _Search] = {}
-        self._interrupted: dict[bytes, tuple[PeerId, _PartialFile]] = {}
-        """The parts of files that no peer is sending now, by hash, each with the peer that sent it."""
+        self._parts = PartialFiles()
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
         """Running totals of (files received, files still missing) for each block, by height.
@@ -247,7 +240,6 @@ class FileFetch:
             return []
         if state.request is not None:
             self._release(state.request)
-        self._set_aside(peer, state)
         for search in self._searches.values():
             search.held.pop(peer, None)
             search.questions.pop(peer, None)
@@ -313,7 +305,7 @@ class FileFetch:
         if not request.is_late:
             self._release(request)
         try:
-            got = self._read(state, request, message)
+            got = self._read(peer, request, message)
         except DecodeError as error:
             return [Punish(peer, BAD_FILE, error.message)], None
         search = self._searches.get(request.place)
@@ -323,38 +315,37 @@ class FileFetch:
         got = {name: data for name, data in got.items() if request.files[name] in search.missing}
         for name in got:
             del search.missing[request.files[name]]
+            self._parts.forget(name)
         return [], FileDelivery(wanted=search.wanted, files=got) if got else None
 
-    def _read(self, state: _FetchPeer, request: _ImageRequest, message: Files) -> dict[bytes, bytes]:
+    def _read(self, peer: PeerId, request: _ImageRequest, message: Files) -> dict[bytes, bytes]:
         """Return a reply's complete files by hash. Raise `DecodeError` if they are not the requested files."""
-        before, state.part = state.part, None
         unrequested = [name for name in message.files if name not in request.files]
         if unrequested:
             raise DecodeError("Files.files", expected="files that were asked for", got=unrequested[0].hex())
         if message.size:
-            return self._read_part(state, message, before)
+            return self._read_part(peer, message, request.part)
         files = split_objects(message.data, max_objects=len(message.files), max_bytes=MAX_FILE_BYTES)
         if len(files) != len(message.files):
             raise DecodeError("Files.data", expected=f"{len(message.files)} files", got=len(files))
         return dict(_checked(name, data) for name, data in zip(message.files, files, strict=True))
 
-    def _read_part(
-        self, state: _FetchPeer, message: Files, before: _PartialFile | None
-    ) -> dict[bytes, bytes]:
+    def _read_part(self, peer: PeerId, message: Files, before: PartialFile | None) -> dict[bytes, bytes]:
         if len(message.files) != 1 or message.size > MAX_FILE_BYTES:
             got = f"{message.size} bytes, of {len(message.files)} files"
             raise DecodeError("Files", expected=f"one file of at most {MAX_FILE_BYTES} bytes", got=got)
         (name,) = message.files
-        begun = before if before is not None and before.name == name else _PartialFile(name, b"")
+        begun = before or PartialFile(name=name)
         fitting = min(message.size - len(begun.data), MAX_FILE_CHUNK_BYTES)
         if len(message.data) != fitting:
             raise DecodeError("Files.data", expected=f"the next {fitting} bytes", got=len(message.data))
         data = begun.data + message.data
         if len(data) < message.size:
-            state.part = replace(begun, data=data)
+            self._parts.keep(peer, replace(begun, data=data))
             return {}
         if begun.is_taken_over and sha256(data) != name:
-            return {}  # it is requested again from its first byte
+            self._peers[peer].takes_over = False
+            return {}
         return dict((_checked(name, data),))
 
     def _update_holdings(
@@ -365,6 +356,9 @@ class FileFetch:
         Requested files that the reply skipped are no longer expected from this peer. The peer's next request
         will ask for twice as many files as this reply contained.
         """
+        if not message.files and request.part is not None and request.part.is_taken_over:
+            state.takes_over = False  # a forged part may be longer than the file, so ask from its first byte
+            return
         order = list(request.files)
         last = order.index(message.files[-1]) if message.files else len(order)
         lacks = {request.files[name] for name in order[:last] if name not in message.files}
@@ -382,18 +376,35 @@ class FileFetch:
         """Expire timed-out requests, and ask other peers instead."""
         for search in self._searches.values():
             for peer, asked in list(search.questions.items()):
-                if self._peers[peer].own_seconds(asked, now) >= self._limits.held_timeout:
+                is_needed = not search.held
+                if self._peers[peer].is_overdue(asked, self._limits.held_timeout, now, is_needed=is_needed):
                     del search.questions[peer]
         for peer, state in self._peers.items():
             request = state.request
             if request is None or request.is_late:
                 continue
-            if state.own_seconds(request.asked, now) >= self._limits.files_timeout:
+            is_needed = not self._has_idle_holder(request)
+            if state.is_overdue(request.asked, self._limits.files_timeout, now, is_needed=is_needed):
                 request.is_late = True
                 self._release(request)
                 for search in self._searches.values():
                     search.held.pop(peer, None)
         return self._ask(now)
+
+    def _has_idle_holder(self, request: _ImageRequest) -> bool:
+        """Return whether a peer without a request claims to have any of the requested files."""
+        search = self._searches.get(request.place)
+        holders = () if search is None else search.held.items()
+        idle = (held for peer, held in holders if self._peers[peer].request is None)
+        return any(not held.isdisjoint(request.files.values()) for held in idle)
+
+    def is_arriving(self, name: bytes) -> bool:
+        """Return whether a peer is in the middle of sending the file with this hash."""
+        return any(
+            request.part is not None or state.clock.is_transferring()
+            for state in self._peers.values()
+            if (request := state.request) is not None and not request.is_late and name in request.files
+        )
 
     def _release(self, request: _ImageRequest) -> None:
         """Allow the files of a request to be requested from other peers."""
@@ -435,30 +446,17 @@ class FileFetch:
         )
 
     def _ask_peer(self, peer: PeerId, state: _FetchPeer, search: _Search, now: float) -> Sequence[Action]:
-        files, start = search.of(peer, state.next_request), 0
+        files, part = search.of(peer, state.next_request), None
         if not files:
             return ()
-        self._set_aside(peer, state)
-        if (item := self._item_to_continue(peer, search)) is not None:
-            sender, part = self._interrupted.pop(search.missing[item])
-            state.part = part if sender == peer else replace(part, is_taken_over=True)
-            files, start = {part.name: item}, len(part.data)
+        if parts := self._parts.for_peer(peer, takes_over=state.takes_over):
+            begun = [item for item, name in search.missing.items() if name in parts]
+            if free := [item for item in begun if search.is_free(peer, item)]:
+                part = parts[search.missing[free[0]]]
+                files = {part.name: free[0]}
         search.asked.update(files.values())
-        state.request = _ImageRequest(place=search.wanted.place, files=files, asked=now)
-        return (Send(peer, GetFiles(files=tuple(files), start=start)),)
-
-    def _set_aside(self, peer: PeerId, state: _FetchPeer) -> None:
-        """Keep the part of a file that a peer has sent, so that any peer can continue it."""
-        part, state.part = state.part, None
-        if part is not None:
-            put_bounded(self._interrupted, part.name, (peer, part), self._limits.requests, refresh=True)
-
-    def _item_to_continue(self, peer: PeerId, search: _Search) -> int | None:
-        """Return the key in `search.missing` of an interrupted file that the peer can be asked for."""
-        if not self._interrupted:
-            return None
-        begun = (item for item, name in search.missing.items() if name in self._interrupted)
-        return next((item for item in begun if search.is_free(peer, item)), None)
+        state.request = _ImageRequest(place=search.wanted.place, files=files, asked=now, part=part)
+        return (Send(peer, GetFiles(files=tuple(files), start=0 if part is None else len(part.data))),)
 
     def _finish(self) -> None:
         """End each search whose files have all arrived, or whose remaining files no peer offers."""

@@ -9,8 +9,12 @@ line, behind which every request has to wait.
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 from ..wire.limits import LOWEST_BYTES_PER_SECOND, MAX_FRAME_BYTES
+
+SHARED_LINE_SECONDS: Final = 120.0
+"""If two peers are slow, the cause is probably this node's own line. It then waits so long before it asks twice."""
 
 
 class ReplyClock:

@@ -37,7 +37,7 @@ from ..wire.reply_packing import cut_statements
 from .actions import Action, DropPeer, PeerId, Punish, Send, StatementReceived
 from .body_assembly import StatementByLeaf
 from .relay_counts import RelayCounts
-from .request_timeouts import ReplyClock
+from .request_timeouts import SHARED_LINE_SECONDS, ReplyClock
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -353,22 +353,27 @@ class Relay:
                 self._release(peer, group.leaves)
                 state.offers.update(dict.fromkeys(group.leaves))
             state.stalls += bool(late)
-            if late and state.stalls >= self._limits.stalls_until_drop:
+            extra = state.clock.extra_seconds()
+            is_stalled = any(self._overdue_seconds(state, group, now) >= extra for group in late)
+            if is_stalled and state.stalls >= self._limits.stalls_until_drop:
                 detail = f"requests for statements timed out {state.stalls} times in a row"
                 actions.append(DropPeer(peer, "stalled", detail))
         return actions + self._ask_all(now)
 
     def _is_late(self, state: _RelayPeer, group: _StatementRequest, now: float) -> bool:
-        overdue = now - group.asked - state.clock.waited(group.asked) - self._limits.request_timeout
+        """Return whether to ask anew. During a slow transfer that is only done for the sake of another source."""
+        overdue = self._overdue_seconds(state, group, now)
         if overdue < 0:
             return False
-        return overdue >= state.clock.extra_seconds() or self._has_other_source(state, group)
+        if overdue >= state.clock.extra_seconds():
+            return True
+        others = [item for item in self._peers.values() if item is not state]
+        if overdue < SHARED_LINE_SECONDS:
+            others = [item for item in others if not item.clock.is_transferring()]
+        return any(leaf in item.spare or leaf in item.offers for item in others for leaf in group.leaves)
 
-    def _has_other_source(self, state: _RelayPeer, group: _StatementRequest) -> bool:
-        """Return whether a peer whose line is free has announced any of the requested statements too."""
-        others = (item for item in self._peers.values() if item is not state)
-        free = (item for item in others if not item.clock.is_transferring())
-        return any(leaf in item.spare or leaf in item.offers for item in free for leaf in group.leaves)
+    def _overdue_seconds(self, state: _RelayPeer, group: _StatementRequest, now: float) -> float:
+        return now - group.asked - state.clock.waited(group.asked) - self._limits.request_timeout
 
     def holders(self, leaf: bytes) -> int:
         """Count the peers that have the statement with Merkle leaf hash `leaf`, or to which it was announced."""

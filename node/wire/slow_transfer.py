@@ -32,7 +32,7 @@ class SlowTransfer:
 
     def on_frame(self) -> None:
         """Record that a whole frame has arrived."""
-        self._has_new_frame, self._arriving_seconds = True, 0.0
+        self._has_new_frame = True
 
     def count(self, counters: TcpProgress, now: float) -> tuple[float, float]:
         """Return the seconds that received bytes and sent bytes have earned since the last call."""

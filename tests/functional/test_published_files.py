@@ -22,6 +22,7 @@ from facechain.node.maintenance.verify import Level, verify_data_dir
 from facechain.node.maintenance.verify_images import ImageDamage
 from facechain.node.service import clock_ms
 from facechain.node.wire.messages import GetFiles
+from facechain.node.wire.reply_packing import cut_files
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
 from support.peer import peer_of, receive
@@ -142,6 +143,21 @@ async def test_peers_are_not_asked_beyond_the_rate(tmp_path, builder, monkeypatc
         assert answers == [(200, FIRST.data)] * 5
         monkeypatch.setattr(on_demand, "SEARCH_SECONDS", 0.3)
         assert (await ask(node, route(IMAGES[1])))[0] == 503
+
+
+@pytest.mark.usefixtures("full_caches")
+async def test_a_file_that_arrives_too_slowly_for_one_visitor_serves_the_next(tmp_path, builder, monkeypatch):
+    monkeypatch.setattr(on_demand, "SEARCH_SECONDS", 2.0)
+    async with live_node(tmp_path, builder.genesis) as node:
+        await register(node, builder, upload=False)
+        async with peer_of(node, builder.genesis, "slow") as peer:
+            await node.until(node.node.peers)
+            (clock,) = node.node.hub.sync.clocks.values()
+            clock.is_transferring = lambda: True
+            assert (await ask(node, route(FIRST)))[0] == 503
+            await peer.send(cut_files(await receive(peer, GetFiles), lambda _: FIRST.data))
+            await node.until(node.node.peering.images.recent.digests)
+        assert await ask(node, route(FIRST)) == (200, FIRST.data)
 
 
 async def test_verify_sets_a_damaged_upload_aside_and_the_node_replaces_it(tmp_path, builder, caplog):

@@ -275,3 +275,28 @@ def test_a_slow_transfer_extends_a_request_by_the_time_of_one_reply():
     assert fetch.searches
     fetch.on_tick(LIMITS.files_timeout + 64.0)
     assert not fetch.searches
+
+
+def test_a_forged_part_that_is_longer_than_the_file_does_not_hide_it():
+    files, fetch = make_files(1), make(FIRST, SECOND)
+    asked = question(fetch.want(replace(wanted(files), is_single=True), 0.0), FIRST)
+    fetch.on_files(FIRST, cut_files(asked, lambda _: bytes(MAX_FILE_BYTES)), 0.0)
+    assert run(fetch, {SECOND: files}, fetch.on_disconnected(FIRST, 0.0)) == files
+
+
+def test_a_peer_without_the_file_does_not_cost_its_received_part():
+    large = bytes(MAX_FILE_CHUNK_BYTES + 5)
+    files, fetch = {sha256(large): large}, make(FIRST, SECOND, THIRD)
+    asked = question(fetch.want(replace(wanted(files), is_single=True), 0.0), FIRST)
+    fetch.on_files(FIRST, cut_files(asked, files.get), 0.0)
+    actions = fetch.on_disconnected(FIRST, 0.0)
+    assert fetch.is_arriving(sha256(large))
+    only_the_end = {sha256(large): b"!" * MAX_FILE_CHUNK_BYTES + bytes(5)}
+    assert run(fetch, {SECOND: {}, THIRD: only_the_end}, actions) == files
+
+
+def test_a_slow_transfer_holds_back_no_file_that_an_idle_peer_has():
+    fetch = make(FIRST, SECOND)
+    fetch._peers[FIRST].clock.is_transferring = lambda: True
+    asked = question(fetch.want(replace(wanted(make_files(1)), is_single=True), 0.0), FIRST)
+    assert question(fetch.on_tick(LIMITS.files_timeout), SECOND) == asked

@@ -169,3 +169,11 @@ def test_a_body_continues_after_a_dropped_connection(monkeypatch, away_seconds, 
     assert (theirs.questions[-1].start > 0) == continues
     node.run(ALL_DAY)
     assert node.is_done
+
+
+def test_two_slow_peers_do_not_both_send_a_whole_body(monkeypatch):
+    monkeypatch.setattr("facechain.node.wire.reply_packing.CHUNK_BYTES", 1_200)
+    node = CatchUp(GENESIS, busy(1, 36), [(45.0, 45.0)] * 2)
+    on_a_slow_line(on_a_slow_line(node), 2).run(ALL_DAY)
+    assert node.is_done
+    assert node.sync.counts.statements_fetched < 36 * 1.25

@@ -1,0 +1,49 @@
+"""Keeps the received parts of large image files, so that a transfer continues after a dropped connection.
+
+Only a whole file can be checked. If one peer finishes what another began, a wrong hash therefore blames neither.
+That peer then continues only its own parts, so a forged part wastes at most one transfer on each connection.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ..bounded_dict import put_bounded
+from .actions import PeerId
+
+PARTS_MAX: Final = 8
+"""Most parts that are kept, which take up to 4 MiB each. The oldest goes first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PartialFile:
+    """The first bytes of the file whose hash is `name`."""
+
+    name: bytes
+    data: bytes = b""
+    is_taken_over: bool = False
+    """Whether some of the bytes came over another connection."""
+
+
+class PartialFiles:
+    """The parts that each connection has delivered, also after it has ended."""
+
+    def __init__(self) -> None:
+        self._parts: dict[tuple[PeerId, bytes], PartialFile] = {}
+
+    def keep(self, peer: PeerId, part: PartialFile) -> None:
+        put_bounded(self._parts, (peer, part.name), part, PARTS_MAX, refresh=True)
+
+    def forget(self, name: bytes) -> None:
+        """Discard all parts of a file."""
+        self._parts = {key: part for key, part in self._parts.items() if part.name != name}
+
+    def for_peer(self, peer: PeerId, *, takes_over: bool) -> dict[bytes, PartialFile]:
+        """Return the longest part of each file that the peer may continue, by hash."""
+        parts = (
+            part if sender == peer else replace(part, is_taken_over=True)
+            for (sender, _), part in self._parts.items()
+        )
+        usable = (part for part in parts if takes_over or not part.is_taken_over)
+        return {part.name: part for part in sorted(usable, key=lambda part: len(part.data))}
