@@ -157,7 +157,7 @@ async def test_a_file_that_arrives_too_slowly_for_one_visitor_serves_the_next(tm
             assert (await ask(node, route(FIRST)))[0] == 503
             await peer.send(cut_files(await receive(peer, GetFiles), lambda _: FIRST.data))
             await node.until(node.node.peering.images.recent.digests)
-        assert await ask(node, route(FIRST)) == (200, FIRST.data)
+            assert await ask(node, route(FIRST)) == (200, FIRST.data)
 
 
 async def test_verify_sets_a_damaged_upload_aside_and_the_node_replaces_it(tmp_path, builder, caplog):
