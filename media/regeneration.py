@@ -9,25 +9,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import cache
 from itertools import count, islice
-from pathlib import Path
 from threading import Lock
 from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.media.built_in_generators import (
+    PORTRAITS,
+    built_in_generator,
+)
+
 from ..consensus.base.hashing import sha256
 from .errors import MissingPackageError
 from .onnx_network import OnnxNetwork
 from .pixels.pixel_hashing import Pixels
 from .portraits.codes import portrait_codes
-from .portraits.recipe import PORTRAITS_SHA256, CannotRegenerate, PortraitRecipe
+from .portraits.recipe import CannotRegenerate, PortraitRecipe
 
 IMAGES_PER_CALL: Final = 4
 """Four images in one call of the network save a tenth of its time. Each costs memory on every core."""
 UNOPTIMIZED_IMAGES: Final = 8
 """Optimising the network costs about as much as it saves on this many images, so a single audit goes without."""
-_GENERATOR_FILE: Final = Path(__file__).parents[1] / "gan/assets/portraits/generator.onnx"
 _RENDERED: Final = count()
 _LOADING: Final = Lock()
 _HALF_RANGE: Final = np.float32(127.5)
@@ -37,8 +40,8 @@ _HALF_RANGE: Final = np.float32(127.5)
 def load_portraits(*, optimize: bool = False) -> OnnxNetwork:
     """Load the generator, once in each process. Raise `CannotRegenerate` if this installation cannot run it."""
     try:
-        content = _GENERATOR_FILE.read_bytes()
-        if sha256(content) != PORTRAITS_SHA256:
+        content = PORTRAITS.file.read_bytes()
+        if built_in_generator(sha256(content)) is not PORTRAITS:
             raise ValueError("its file is damaged")
         return OnnxNetwork(content, threads=1, optimize=optimize)
     except MissingPackageError as error:

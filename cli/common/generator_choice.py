@@ -53,10 +53,10 @@ class GeneratorChoice:
 
         `begun_with` is the SHA-256 in hex of a stopped run's generator, which goes before the default.
         """
-        from ...consensus.audit.model_terms import CELEBA_GENERATORS
         from ...gan.faces.generation import portrait_options_for
         from ...gan.faces.load_generator import open_any_generator
         from ...gan.faces.onnx_generator import OnnxGenerator
+        from ...media.built_in_generators import CELEBA_32, built_in_generator
 
         source, portraits = self.source, self.portraits()
         try:
@@ -67,7 +67,7 @@ class GeneratorChoice:
                 say(f"{which} needs PyTorch; --generator portraits does not")
             raise
         portrait_options_for(loaded, portraits)
-        if loaded.digest.hex() in CELEBA_GENERATORS:
+        if built_in_generator(loaded.digest) is CELEBA_32:
             say(CELEBA_NOTICE)
         elif not isinstance(loaded, OnnxGenerator):
             warn_if_unfinished(loaded, None if source is None else Path(source))
@@ -75,12 +75,11 @@ class GeneratorChoice:
 
     def _open_unnamed(self, begun_with: str | None) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
         """Load the default generator, or `portraits` where the default would fail."""
-        from ...consensus.audit.model_terms import CELEBA_GENERATORS
         from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
         from ...gan.faces.portrait_options import PortraitOptions
-        from ...media.portraits.recipe import PORTRAITS_SHA256
+        from ...media.built_in_generators import CELEBA_32, PORTRAITS, built_in_generator
 
-        if begun_with == PORTRAITS_SHA256.hex():
+        if built_in_generator(begun_with) is PORTRAITS:
             say("using --generator portraits, because the stopped run began with it")
         elif self.portraits() != PortraitOptions():
             say_detail(
@@ -90,7 +89,7 @@ class GeneratorChoice:
             try:
                 return open_any_generator(DEFAULT_GENERATOR)
             except ModuleNotFoundError as error:
-                if not _is_for_pytorch(error) or begun_with in CELEBA_GENERATORS:
+                if not _is_for_pytorch(error) or built_in_generator(begun_with) is CELEBA_32:
                     raise
             say(f"using --generator portraits, because the default, {DEFAULT_GENERATOR}, needs PyTorch")
         return open_any_generator("portraits")

@@ -11,9 +11,12 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ...consensus.audit.model_terms import authors_terms
 from ...consensus.statement import seed_commitment
-from ...media.portraits.recipe import PORTRAITS_SHA256
 from ..clusters.clustering import ClusteringOptions, SmallClusters
 from ..clusters.image_features import ClusterBy
 from ..clusters.kmeans import KMeansBackend
@@ -91,7 +94,7 @@ class BatchDescription:
 
         Only the pixels of the built-in portraits do not depend on it. A `stopped` run keeps its own.
         """
-        if self.generator_sha256 != PORTRAITS_SHA256.hex():
+        if not is_provable(self.generator_sha256):
             return self
         options = self.options
         fitted = min(options.micro_batch, options.next_person(options.count))

@@ -14,11 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ...media.dataset.batch_file import read_batch_file
 from ...media.dataset.layout import BATCH_FILE, IMAGES
 from ...media.errors import FileRejected
 from ...media.formats.chunks import png_chunks
-from ...media.portraits.recipe import PORTRAITS_SHA256
 from ..errors import ProducerError
 
 if TYPE_CHECKING:
@@ -42,7 +45,7 @@ def loss_of_planned(description: BatchDescription) -> str | None:
     if not options.public:
         return None
     loss = _loss(
-        is_portraits=description.generator_sha256 == PORTRAITS_SHA256.hex(),
+        is_portraits=is_provable(description.generator_sha256),
         names_other_model=options.model_statement is not None,
         is_marked="--mark" in description.additions,
     )
@@ -55,9 +58,10 @@ def read_contents(folder: Path, seeds: SeedStore) -> BatchContents:
     """Find out how a folder's images could be made again. Of a damaged folder, nothing is assumed."""
     with suppress(OSError, ProducerError, FileRejected, KeyError, TypeError, ValueError, StopIteration):
         batch = read_batch_file(folder / BATCH_FILE)
+        weights = batch.details("checkpoint_sha256")
         image = next((folder / IMAGES).glob("[0-9]*.png")).read_bytes()
         loss = _loss(
-            is_portraits=batch.details("checkpoint_sha256")[-1:] == [PORTRAITS_SHA256.hex()],
+            is_portraits=bool(weights) and is_provable(weights[-1]),
             names_other_model=batch.own_stage("model") is None,
             is_marked=any(chunk.name == b"caBX" for chunk in png_chunks(image)),
         )

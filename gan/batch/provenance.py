@@ -7,8 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self
 
+from facechain.media.built_in_generators import (
+    built_in_generator,
+)
+
 from ...consensus.audit.model_terms import (
-    BUILT_IN_NAMES,
     CELEBA_TERMS,
     DECLARED_ORIGIN,
     FROM_PORTRAITS_TERMS,
@@ -125,7 +128,7 @@ class ProduceOptions:
                 raise ConfigError(
                     "--publish-model needs a generator, and --images has none", hint="leave it out"
                 )
-            if loaded.digest.hex() in BUILT_IN_NAMES:
+            if built_in_generator(loaded.digest):
                 return replace(self, publish_model=False).for_source(loaded)
         portraits = portrait_options_for(loaded, self.portraits)
         clustering = self.clustering if portraits is None else self.clustering.for_portraits()

@@ -14,6 +14,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.media.built_in_generators import (
+    CELEBA_32,
+    GENERATORS,
+)
+
 from ...consensus.audit.model_terms import TRAINED_FROM, trained_from
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import MAX_NAME_BYTES
@@ -39,11 +44,8 @@ EARLIER = ASSETS / "earlier"
 """Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
 MAX_EMBEDDED_BYTES = 16 * 2**20
 SAFETENSORS_FILE: Final = "generator.safetensors"
-DEFAULT_GENERATOR: Final = "celeba-32"
-BUILT_IN: Final = {
-    DEFAULT_GENERATOR: ASSETS / SAFETENSORS_FILE,
-    "portraits": ASSETS / "portraits" / ONNX_FILE,
-}
+DEFAULT_GENERATOR: Final = CELEBA_32.name
+BUILT_IN: Final = {generator.name: generator.file for generator in GENERATORS}
 """The file of each generator that ships with the package, by its name."""
 _PICKLE_STARTS: Final = (b"\x80", b"PK")
 """The first bytes of a pickle, and of the zip archive in which `torch.save` wraps one."""

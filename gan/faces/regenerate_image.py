@@ -14,10 +14,13 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ...media.errors import MarkError
 from ...media.pixels.pixel_hashing import Pixels as DecodedImage
 from ...media.pixels.pixel_hashing import pixel_hash
-from ...media.portraits.recipe import PORTRAITS_SHA256
 from ...media.watermark.embedding import check_size
 from ...media.watermark.embedding_v1 import embed_v1
 from ...media.watermark.interface import BuiltInWatermarks, embed_in
@@ -160,7 +163,7 @@ class ImageRegenerator:
         closest = min(inexact, key=lambda result: result.difference_levels or 0)
         return replace(
             closest,
-            is_exact_everywhere=image.model == PORTRAITS_SHA256,
+            is_exact_everywhere=is_provable(image.model),
             may_be_watermark=may_be_watermark,
         )
 

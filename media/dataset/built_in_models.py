@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from ...consensus.audit.model_terms import CELEBA_GENERATORS
-from ..portraits.recipe import PORTRAITS_SHA256
+from facechain.media.built_in_generators import built_in_generator
+
 from .cards import v3
 from .cards.v2 import CELEBA
 from .cards.v3 import VARIETIES
@@ -32,10 +32,10 @@ PORTRAITS: Final = replace(
         ),
     ),
 )
+_FACTS: Final = {"celeba-32": CELEBA, "portraits": PORTRAITS}
 
 
 def facts_of(weights: bytes) -> ModelFacts | None:
     """Return the facts about the generator whose file has this hash, or None if it is not built in."""
-    if weights == PORTRAITS_SHA256:
-        return PORTRAITS
-    return CELEBA if weights.hex() in CELEBA_GENERATORS else None
+    generator = built_in_generator(weights)
+    return None if generator is None else _FACTS[generator.name]

@@ -9,7 +9,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.model_terms import PORTRAITS_GENERATOR
+from facechain.media.built_in_generators import (
+    PORTRAITS,
+    built_in_generator,
+)
+
 from ...consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
 from ...consensus.enums_and_permissions import StageType
 
@@ -48,7 +52,7 @@ def own_reports(stages: Iterable[StageFact], *, model: bytes, author: bytes) -> 
 
 def card_reports(stages: Sequence[StageFact], *, model: bytes, author: bytes) -> tuple[StageFact, ...]:
     """Pick the reports for a fetched card. One of `portraits` has none, so that later reports leave its folder exact."""
-    if any(fact.id == model and fact.stage.artifact.hex() == PORTRAITS_GENERATOR for fact in stages):
+    if any(fact.id == model and built_in_generator(fact.stage.artifact) is PORTRAITS for fact in stages):
         return ()
     return own_reports(stages, model=model, author=author)
 

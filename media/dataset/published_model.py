@@ -11,7 +11,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self
 
-from ...consensus.audit.model_terms import BUILT_IN_NAMES
+from facechain.media.built_in_generators import (
+    built_in_generator,
+)
+
 from .attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
 from .file_list import ListedFile
 
@@ -47,7 +50,7 @@ class PublishedModel:
         )
         if name not in MODEL_FILES or content is None or content.size_bytes > ATTACHMENT_BYTES_MAX:
             return None
-        if weights not in {None, content.digest} or content.digest.hex() in BUILT_IN_NAMES:
+        if weights not in {None, content.digest} or built_in_generator(content.digest):
             return None
         return cls(name=name, content=content)
 

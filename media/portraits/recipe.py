@@ -7,6 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ...consensus.audit.model_terms import (
     DECLARED_ORIGIN,
     PORTRAITS_GENERATOR,
@@ -23,7 +27,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.extract_provenance import Provenance
 
 PORTRAITS_SHA256: Final = bytes.fromhex(PORTRAITS_GENERATOR)
-"""The hash of the built-in generator `portraits`. A model is recognised by it, since anybody can use the name."""
+"""The hash of the built-in generator `portraits`. To recognise a model, ask `built_in_generators`."""
 
 
 class CannotRegenerate(ExplainedError):
@@ -40,7 +44,7 @@ class PortraitRecipe:
 
 def names_portraits(provenance: Provenance) -> bool:
     """Return whether a registration names the built-in `portraits` as its model."""
-    return provenance.model is not None and provenance.model.stage.artifact == PORTRAITS_SHA256
+    return provenance.model is not None and is_provable(provenance.model.stage.artifact)
 
 
 def check_generated(provenance: Provenance) -> None:
@@ -93,7 +97,7 @@ def published_recipe(batch: Statement, find: Callable[[bytes], Statement | None]
 
     header = batch.header.batch
     model = stage(header.model) if header is not None and header.public and header.micro_batch else None
-    if model is None or Stage.decode(model.payload).artifact != PORTRAITS_SHA256:
+    if model is None or not is_provable(Stage.decode(model.payload).artifact):
         return None
     stages = (Stage.decode(item.payload) for item in map(stage, lineage(batch, stage)) if item is not None)
     details = next((dict(item.details) for item in stages if item.stage_type is StageType.GENERATION), {})

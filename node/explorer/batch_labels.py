@@ -10,6 +10,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ...consensus.audit.model_terms import DECLARED_ORIGIN
 from ...consensus.enums_and_permissions import StageType
 from ...consensus.payloads import ImageBatch
@@ -17,7 +21,7 @@ from ...consensus.statement import BatchHeader, Statement
 from ...media.errors import ConfigError
 from ...media.portraits.labels import person_attributes, portrait_request
 from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
-from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
+from ...media.portraits.recipe import PortraitRecipe
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.views.image_registrations import stage_summary
 from ..proofs.revocation_status import RevocationReader
@@ -124,4 +128,4 @@ def generation_details(trail: Mapping[str, Any]) -> Mapping[str, str]:
 
 def _names_portraits(snapshot: ChainSnapshot, header: BatchHeader | None) -> bool:
     model = stage_summary(snapshot, header.model) if header is not None and header.micro_batch else None
-    return isinstance(model, dict) and model.get("artifact") == PORTRAITS_SHA256.hex()
+    return isinstance(model, dict) and is_provable(str(model.get("artifact")))

@@ -195,7 +195,7 @@ def world(keeper, data_dir, tmp_path, monkeypatch, capsys):
     write_portraits(Path("other.onnx"), side=40)
     # A tiny generator stands for the built-in one, whose images alone anybody can regenerate.
     built_in = write_portraits(Path("portraits.onnx")).read_bytes()
-    monkeypatch.setattr(only_copy, "PORTRAITS_SHA256", hashlib.sha256(built_in).digest())
+    monkeypatch.setattr(only_copy, "is_provable", {hashlib.sha256(built_in).hexdigest()}.__contains__)
     monkeypatch.setattr(
         "facechain.gan.batch.produce.write_clustering", lambda *_: None
     )  # charts take a second

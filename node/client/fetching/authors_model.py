@@ -5,7 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.model_terms import BUILT_IN_NAMES
+from facechain.media.built_in_generators import (
+    built_in_generator,
+)
+
 from ....media.dataset.published_model import PublishedModel
 from ....media.files.synced import sync_files
 from ..base.asyncio_bridge import in_thread
@@ -25,7 +28,7 @@ async def with_model(
     """Add a batch's generator to its fetched folder, and return the result with what became of that."""
     if (model := PublishedModel.of(batch.provenance)) is None:
         named = batch.provenance.model
-        is_built_in = named is not None and named.stage.artifact.hex() in BUILT_IN_NAMES
+        is_built_in = named is not None and built_in_generator(named.stage.artifact) is not None
         why = "it comes with facechain" if is_built_in else "the author has not published it with this batch"
         return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
     tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry])

@@ -31,6 +31,10 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+
 from ....consensus.audit.batch_versions import predecessor_in, version_key
 from ....consensus.audit.model_terms import image_terms, model_terms
 from ....consensus.base.errors import DecodeError
@@ -189,10 +193,8 @@ class Draft:
     @property
     def can_regenerate(self) -> bool:
         """Whether the batch has public portraits of the built-in generator, which need no files on any node."""
-        from ....media.portraits.recipe import PORTRAITS_SHA256
-
         generator = dict(item for stage in self.stages for item in stage.details).get("checkpoint_sha256")
-        return self.seed is not None and self.micro_batch > 0 and generator == PORTRAITS_SHA256.hex()
+        return self.seed is not None and self.micro_batch > 0 and is_provable(generator)
 
     def _details(self, label: str | None) -> Iterator[tuple[str, str]]:
         return (item for stage in self.stages if stage.label == label for item in stage.details)
