@@ -1,6 +1,6 @@
 """`facechain produce` generates or reads, filters, clusters, stores and registers a batch of faces."""
 
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -48,11 +48,10 @@ from .image_source import SourceOptions
 from .producer_node import Schedule, check_model, open_delivery, run_rounds, schedule_options
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from contextlib import AbstractContextManager
 
     from ...gan.batch.build_release_filter import ReferenceFaces
-    from ...gan.batch.description import BatchDescription
     from ...gan.batch.produce import ProducedBatch
     from ...gan.batch.producer import BatchProducer
     from ...gan.batch.provenance import ProduceOptions
@@ -503,76 +502,50 @@ def _folder_of_title(title: str | None) -> Path:
 def _open_producer(
     making: _ProducerOptions, data_dir: "DataDir", key: str | None, out: Path, schedule: Schedule
 ) -> "Iterator[BatchProducer]":
-    """Open the source, the release filter and all else that the options name."""
+    """Pass the command's options to `ProducerSetup`, and show progress while the release filter opens."""
     from ...gan.batch.imagestore import ImageStore
-    from ...gan.batch.producer import BatchProducer
     from ...gan.batch.seed_store import SeedStore
+    from ...gan.producer_setup import ProducerSetup
     from ...node.client.submitting.folder_draft import draft_of_folder
     from ...node.client.submitting.outbox import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
-    watermarks, is_on_ray = making.watermark.open(), cluster.engine == "ray"
+    watermarks = making.watermark.open()
     store = ImageStore(making.store_url or str(data_dir.root / STORE_FOLDER))
     source = making.origin.open(
         is_model_registered=asked.model_statement is not None,
         begun_with=schedule.stopped_generator(out),
         is_published=asked.publish_model,
     )
-    description = _describe(making, source, out, store_url=store.url, has_watermarks=watermarks is not None)
+    marker = partial(_marker, making.mark_signer, source, data_dir, key, watermarks)
+    setup = ProducerSetup(
+        source=source,
+        options=asked.options(source, choice),
+        seeds=SeedStore(folder=data_dir.seeds),
+        draws_seeds=asked.seed is None,
+        reference=making.reference.for_source(source, asked.clustering.detector),
+        store=store,
+        device=choice.device,
+        fits_micro_batch=not is_given("micro_batch"),
+        predicts_expressions=making.expression,
+        open_marker=marker if making.is_marked else None,
+        watermarks=watermarks,
+        is_on_ray=cluster.engine == "ray",
+        ray_address=cluster.ray_address,
+        workers=cluster.workers,
+        names_folder=data_dir.names,
+        was_submitted_privately=Outbox.of(data_dir).keeps_seed_private,
+        find_submitted=partial(draft_of_folder, Outbox.of(data_dir)),
+        fit_clusters=fit_default_clusters,
+        on_message=say,
+    )
+    description = setup.describe(out)
     if asked.no_objects:
         schedule.check_without_upload(description, is_encrypted=asked.encrypt)
-    marking = (
-        _marker(making.mark_signer, source, data_dir, key, watermarks) if making.is_marked else nullcontext()
-    )
-    with marking as mark:
-        producer = BatchProducer(
-            description=description,
-            source=source,
-            seeds=SeedStore(folder=data_dir.seeds),
-            was_submitted_privately=Outbox.of(data_dir).keeps_seed_private,
-            find_submitted=partial(draft_of_folder, Outbox.of(data_dir)),
-            names_folder=data_dir.names,
-            draws_seeds=asked.seed is None,
-            store=store,
-            is_on_ray=is_on_ray,
-            ray_address=cluster.ray_address,
-            workers=cluster.workers,
-            annotate=_annotator("cpu" if is_on_ray else choice.device)
-            if making.expression
-            else lambda _: None,
-            mark=mark,
-            watermarks=watermarks,
-            fit_clusters=fit_default_clusters,
-            on_message=say,
-        )
+    with setup.open(description) as producer:
         with bars(quiet=description.reference is None) as report:
-            producer = producer.with_filter(lambda done: report("decode", done, None), report)
-        yield producer
-
-
-def _describe(
-    making: _ProducerOptions, source: "BatchSource", out: Path, *, store_url: str, has_watermarks: bool
-) -> "BatchDescription":
-    from ...gan.batch.description import BatchDescription
-    from ...gan.batch.unfinished_run import stopped_description
-
-    asked, choice = making.asked, making.origin.choice
-    additions = {"--mark": making.is_marked, "--watermark": has_watermarks, "--expression": making.expression}
-    description = BatchDescription.of(
-        source,
-        asked.options(source, choice),
-        reference=making.reference.for_source(source, asked.clustering.detector),
-        additions=tuple(name for name, value in additions.items() if value),
-        device=choice.device,
-        store_url=store_url,
-    )
-    if asked.publish_model and not description.options.publish_model:
-        say("--publish-model has no effect, because this generator comes with facechain")
-    if description.options.first != asked.first:
-        say(f"using --first {description.options.first}, where the next person begins")
-    if is_given("micro_batch"):
-        return description
-    return description.with_fitted_micro_batch(stopped_description(out))
+            filtered = producer.with_filter(lambda done: report("decode", done, None), report)
+        yield filtered
 
 
 def _warn(producer: "BatchProducer") -> list[str]:
@@ -605,11 +578,10 @@ def _warn(producer: "BatchProducer") -> list[str]:
 
 
 def _is_built_in(producer: "BatchProducer") -> bool:
-    from ...consensus.audit.model_terms import CELEBA_GENERATORS
-    from ...media.portraits.recipe import PORTRAITS_SHA256
+    from ...media.built_in_generators import built_in_generator
 
     generator = producer.source.generator
-    return generator is not None and generator.digest.hex() in {*CELEBA_GENERATORS, PORTRAITS_SHA256.hex()}
+    return generator is not None and built_in_generator(generator.digest) is not None
 
 
 def _seed_file(producer: "BatchProducer", batch: "ProducedBatch") -> str | None:
@@ -636,21 +608,6 @@ def _marker(
     weights = None if source.generator is None else source.generator.digest
     origin = Origin(network=known_network(data_dir), author=author, generator=weights, model=source.model)
     return open_marker(signer, origin, data_dir, watermarks)
-
-
-def _annotator(device: str) -> "Callable[[Path], object]":
-    """Return a function that predicts the facial expression of each image in a batch folder, and saves them there.
-
-    The classifier is loaded now, so that a failure to load it comes before any image is generated.
-    """
-    from ...gan.device import open_device
-    from ...gan.expression.annotate_batch_folder import annotate_batch
-    from ...gan.expression.checkpoints import load_classifier
-
-    classifier, where = load_classifier(None), open_device(device, bf16=False)
-    return lambda folder: {
-        "expression": [image.expression for image in annotate_batch(folder, classifier, where).images]
-    }
 
 
 def _report(

@@ -1,0 +1,115 @@
+"""Builds a `BatchProducer` from a source of images and the options of `facechain produce`.
+
+    setup = ProducerSetup(source=source, options=options, seeds=seeds)
+    with setup.open(setup.describe(out)) as producer, producer.batch(out) as batch:
+        submit(batch.path)
+
+Describing is a step of its own, so that a caller can refuse a batch before a certificate or a model is loaded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+
+from ..media.watermark.interface import Watermarks
+from .batch.build_release_filter import ReferenceFaces
+from .batch.damaged_folder import Submitted
+from .batch.description import BatchDescription
+from .batch.folder import Mark
+from .batch.imagestore import ImageStore
+from .batch.produce import FitClusters
+from .batch.producer import BatchProducer
+from .batch.provenance import ProduceOptions
+from .batch.seed_store import SeedStore
+from .batch.source import BatchSource
+from .batch.unfinished_run import stopped_description
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProducerSetup:
+    """All that says how batches are made. `BatchProducer` explains the fields that it has too."""
+
+    source: BatchSource
+    options: ProduceOptions
+    seeds: SeedStore
+    draws_seeds: bool = False
+    reference: ReferenceFaces | None = None
+    store: ImageStore | None = None
+    device: str = "cpu"
+    fits_micro_batch: bool = True
+    """Whether the micro-batch may be lowered to the size of a small batch."""
+    predicts_expressions: bool = False
+    open_marker: Callable[[], AbstractContextManager[Mark]] | None = None
+    """Opens what adds Content Credentials to each image, if the batch is to have them."""
+    watermarks: Watermarks | None = None
+    is_on_ray: bool = False
+    ray_address: str | None = None
+    workers: int | None = None
+    names_folder: Path | None = None
+    was_submitted_privately: Callable[[bytes], bool] = lambda _: False
+    find_submitted: Callable[[Path], Submitted | None] = lambda _: None
+    fit_clusters: FitClusters = lambda options, _: options
+    on_message: Callable[[str], object] = lambda _: None
+
+    def describe(self, out: Path) -> BatchDescription:
+        """Describe the batch for the folder `out`, and report each option that had to be adjusted."""
+        additions = {
+            "--mark": self.open_marker is not None,
+            "--watermark": self.watermarks is not None,
+            "--expression": self.predicts_expressions,
+        }
+        description = BatchDescription.of(
+            self.source,
+            self.options,
+            reference=self.reference,
+            additions=tuple(name for name, is_added in additions.items() if is_added),
+            device=self.device,
+            store_url=None if self.store is None else self.store.url,
+        )
+        if self.options.publish_model and not description.options.publish_model:
+            self.on_message("--publish-model has no effect, because this generator comes with facechain")
+        if description.options.first != self.options.first:
+            self.on_message(f"using --first {description.options.first}, where the next person begins")
+        if not self.fits_micro_batch:
+            return description
+        return description.with_fitted_micro_batch(stopped_description(out))
+
+    @contextmanager
+    def open(self, description: BatchDescription) -> Iterator[BatchProducer]:
+        """Load the marker and the classifier, so that they fail before any image is made, and yield the producer."""
+        with nullcontext() if self.open_marker is None else self.open_marker() as mark:
+            yield BatchProducer(
+                description=description,
+                source=self.source,
+                seeds=self.seeds,
+                was_submitted_privately=self.was_submitted_privately,
+                find_submitted=self.find_submitted,
+                names_folder=self.names_folder,
+                draws_seeds=self.draws_seeds,
+                store=self.store,
+                is_on_ray=self.is_on_ray,
+                ray_address=self.ray_address,
+                workers=self.workers,
+                annotate=self._annotator(),
+                mark=mark,
+                watermarks=self.watermarks,
+                fit_clusters=self.fit_clusters,
+                on_message=self.on_message,
+            )
+
+    def _annotator(self) -> Callable[[Path], object]:
+        """Return what predicts the facial expression of each image in a batch folder, and saves them there."""
+        if not self.predicts_expressions:
+            return lambda _: None
+        from .device import open_device
+        from .expression.annotate_batch_folder import annotate_batch
+        from .expression.checkpoints import load_classifier
+
+        classifier = load_classifier(None)
+        device = open_device("cpu" if self.is_on_ray else self.device, bf16=False)
+        return lambda folder: {
+            "expression": [image.expression for image in annotate_batch(folder, classifier, device).images]
+        }
