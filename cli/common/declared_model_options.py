@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
+from facechain.node.client.base.hash_parsing import hash_unless_file
+
 from ..errors import UsageError
-from .hexadecimal import hash_unless_file
 from .options import add_options, bundle_options
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ...node.client.base.hash_parsing import HASH_DIGITS, hash_fault, parse_hash
+from ...node.client.base.hash_parsing import HASH_DIGITS, hash_fault, hash_unless_file, parse_hash
 from ..errors import UsageError
 
 if TYPE_CHECKING:
@@ -32,12 +32,6 @@ def batch_id_of(text: str, api: str, data_dir: DataDir) -> str:
     if not is_web_address(text):
         return text
     return ask_node(api, data_dir, partial(linked_batch_id, link=read_link(text))).hex()
-
-
-def hash_unless_file(text: str) -> bytes | None:
-    """Parse `text` as 64 hex digits. Return None if it is not a hash, or if a file of that name exists."""
-    digest = parse_hash(text)
-    return None if digest is None or Path(text).exists() else digest
 
 
 def hash_or_file(text: str) -> bytes | Path:

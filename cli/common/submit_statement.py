@@ -9,11 +9,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from facechain.node.client.base.hash_parsing import hash_unless_file
+
 from ...media.dataset.link import is_web_address
 from ...node.client.submitting.statement_signing import Author
 from ...node.settings.data_dir import known_network
 from ..errors import CommandError
-from .hexadecimal import batch_id_of, hash_unless_file
+from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, open_key
 from .options import bundle_options, signing_options
 from .output import emit, facts, say

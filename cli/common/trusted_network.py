@@ -6,11 +6,12 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.node.client.base.hash_parsing import hash_unless_file
+
 from ...media.dataset.link import is_web_address
 from ...node.client.auditing.trust import trust_store
 from ...node.client.base.node_url import API_VARIABLE, DEFAULT_API
 from ..errors import UsageError
-from .hexadecimal import hash_unless_file
 from .options import is_typed
 
 if TYPE_CHECKING:

@@ -57,9 +57,10 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 
     What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
     """
+    from facechain.node.client.base.hash_parsing import hash_unless_file
+
     from ...node.client.administering.hiding import HidingTarget
     from ...node.image_store.operator_hidden import HiddenImages, show_again, show_statement
-    from ..common.hexadecimal import hash_unless_file
 
     digest = hash_unless_file(image)
     try:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...node.client.auditing.data_set.subjects import may_be_batch
 from ..common.audit_one_image import run_audit
 from ..common.options import (
     LongNameOption,
@@ -147,7 +148,7 @@ def audit(
 
 def _audit_one(run: AuditRun, subject: str, proof: Path | None) -> int:
     result = run_audit(subject, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
-    if not result.claims and run.find_batch(subject) is not None:
+    if may_be_batch(result) and run.find_batch(subject) is not None:
         return run.audit([subject], out=None, proof=proof)
     result = run.regenerate(result)
     if proof is not None:

@@ -6,17 +6,18 @@ import os
 import re
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, nullcontext, suppress
+from contextlib import aclosing, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from ...media.dataset.link import is_web_address
 from ...node.client.auditing.data_set.audit_options import AuditListener
+from ...node.client.auditing.data_set.subjects import BatchIds, may_be_batch, names_batch
 from ...node.client.base.errors import NotFoundError, UnreachableError
-from ...node.client.base.hash_parsing import parse_short_id
+from ...node.client.base.hash_parsing import hash_unless_file, parse_short_id
 from ..common.audit_one_image import network_and_trust_store
-from ..common.hexadecimal import hash_unless_file
 from ..common.output import say
 from ..common.progress import bars
 from ..common.saved_proof import write_proof
@@ -42,8 +43,6 @@ _CHECKSUM_LINE: Final = re.compile(
 _ONE_PROOF: Final = "--proof works with only one image or one registered batch"
 _ADVISED_MAX: Final = 3
 """For how many arguments an error names a command."""
-IDS_MAX: Final = 256
-"""In a longer list, unknown hashes are not tried as the ids of batches, which takes further requests for each."""
 CUT_HASH_DIGITS: Final = 32
 """So many digits are more likely a wrong hash than a typed id, which is a usage error also when no node answers."""
 STANDARD_INPUT: Final = "-"
@@ -93,7 +92,7 @@ class AuditRun:
     subset: bool = False
     exact: bool = False
     verbose: bool = False
-    _batches: dict[bytes, RegisteredBatch | None] = field(default_factory=dict)
+    _batches: BatchIds = field(default_factory=BatchIds)
     _codes: set[int] = field(default_factory=set)
 
     def regenerate(self, audit: Audit) -> Audit:
@@ -104,13 +103,8 @@ class AuditRun:
 
     def names_batch(self, subject: str) -> bool:
         """Return whether an argument can only mean a batch: a link, the start of an id, or a fetched batch's id."""
-        from ...node.client.auditing.trust.fetched_batches import FetchedBatches
-
-        if (digest := hash_unless_file(subject)) is None:
-            return (is_web_address(subject) or bool(parse_short_id(subject))) and not os.path.lexists(subject)
-        fetched = FetchedBatches(self.data_dir.fetched)
-        return self.data_dir.fetched.is_dir() and bool(
-            fetched.find(digest, trusted_network(self.trust_network, self.data_dir))
+        return names_batch(
+            subject, self.data_dir, partial(trusted_network, self.trust_network, self.data_dir)
         )
 
     def find_batch(self, subject: str) -> RegisteredBatch | None:
@@ -121,15 +115,12 @@ class AuditRun:
     async def _find_batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
         from ...node.client.auditing.data_set.batch_download import BatchPruned
 
-        if digest not in self._batches:
-            self._batches[digest] = None
-            try:
-                with suppress(NotFoundError):
-                    self._batches[digest] = await self._auditor(client, AuditListener()).read_batch(digest)
-            except BatchPruned as error:
-                say(f"note: {error}")
-                self._codes.add(ExitCode.UNVOUCHED)
-        return self._batches[digest]
+        try:
+            return await self._batches.find(self._auditor(client, AuditListener()), digest)
+        except BatchPruned as error:
+            say(f"note: {error}")
+            self._codes.add(ExitCode.UNVOUCHED)
+            return None
 
     def audit(self, subjects: Sequence[str], *, out: Path | None, proof: Path | None) -> int:
         """Audit batches and data sets as wholes and other images one by one, and return the most severe exit code."""
@@ -308,18 +299,10 @@ class AuditRun:
             done, audits = 0, audit_each(client, iter(remaining), trusted=trusted, keeper=store)
             async with aclosing(regenerate_each(client, audits, self.policy)) as results:
                 async for item in results:
-                    audit = item.audit
-                    is_unknown = (
-                        audit is not None
-                        and audit.image is None
-                        and not audit.claims
-                        and len(given) <= IDS_MAX
-                    )
-                    if (
-                        audit
-                        and is_unknown
-                        and (batch := await self._find_batch(client, audit.digest)) is not None
-                    ):
+                    batch = None
+                    if item.audit is not None and may_be_batch(item.audit, list_length=len(given)):
+                        batch = await self._find_batch(client, item.audit.digest)
+                    if batch is not None:
                         batches.append(batch)
                     else:
                         output.add_single(item)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from typing import Final
 
 from .errors import UsageError
@@ -20,6 +21,12 @@ def parse_hash(text: str) -> bytes | None:
     """Parse 64 hex digits into 32 bytes, ignoring whitespace and a `0x` or `sha256:` prefix. Return None if invalid."""
     digits = _digits(text)
     return bytes.fromhex(digits) if _DIGITS.fullmatch(digits) else None
+
+
+def hash_unless_file(text: str) -> bytes | None:
+    """Parse `text` as 64 hex digits. Return None if it is not a hash, or if a file of that name exists."""
+    digest = parse_hash(text)
+    return None if digest is None or Path(text).exists() else digest
 
 
 def read_digest(text: str) -> bytes:
