@@ -113,7 +113,7 @@ async def _send_marked(
         if newest not in names:
             rotated = "" if newest == backlog.key else f", which was rotated to {newest.hex()}"
             raise UsageError(
-                f"{images:,} marked images wait under key {backlog.key.hex()}{rotated}",
+                f"cannot register {images:,} marked images without their signing key {backlog.key.hex()}{rotated}",
                 advice="name that key with --key",
             )
         return opened(names[newest])

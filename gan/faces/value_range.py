@@ -1,4 +1,4 @@
-"""Checks on trial images that a generator's values span [-1, 1].
+"""Checks that a generator's output is in the range [-1, 1], using sample images.
 
 An ONNX file does not state its range. Values in [0, 1] would give washed-out images, and values in [0, 255] white
 ones. They are not rescaled, because every auditor would then have to make the same guess.
@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 
 def check_value_range(trials: Iterable[NDArray[np.float32]], path: Path) -> None:
-    """Take groups of images from `trials` until their values look right. If they stay doubtful, log a warning.
+    """Read batches of images from `trials` until their values fit [-1, 1]. Log a warning if the range stays unclear.
 
     Raises:
         CheckpointError: the generator `path` clearly has another range.

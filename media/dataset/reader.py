@@ -76,14 +76,14 @@ class Entry:
     """A blocking function that returns the file, or raises FileRejected."""
     rows: Sequence[LabelRow] = ()
     is_row: bool = False
-    """Whether it is in a row of a table, where an image has no place of its own."""
+    """Whether the image is stored in a row of a table, and so has no file path."""
     is_hidden: bool = False
     is_other_format: bool = False
     """Whether it is in a format that Pillow decodes and that cannot be registered."""
 
     @property
     def stem(self) -> str | None:
-        """The image of a batch whose place this file is in, by that image's name. None for any other place."""
+        """The file's name without its suffix, or None unless the file is where a batch keeps its images."""
         return None if self.is_row or self.is_hidden else stem_of(self.name)
 
     @property
@@ -107,9 +107,9 @@ def outer_file(name: str) -> str:
 
 
 class Contents:
-    """The files of one batch folder, or those of a data set that are in none. Names are relative to `path`.
+    """The files of one batch folder, or a data set's files outside all batch folders.
 
-    The lists are filled by `scan`. Reading the `entries` can add to `not_checked`.
+    Names are relative to `path`. The lists are filled by `scan`. Reading the `entries` can add to `not_checked`.
     """
 
     def __init__(self, data_set: DataSet, names: Sequence[str], location: BatchLocation | None) -> None:
@@ -130,7 +130,7 @@ class Contents:
         self._sidecars: set[str] = set()
         self.path = data_set.path / self._prefix
         self.subject_prefix = data_set.subject_prefix + self._prefix
-        """What turns a name into the path that an answer shows."""
+        """The prefix that turns a file's name into the path shown to the user."""
         self.names = dict.fromkeys(name.removeprefix(self._prefix) for name in names)
         self.images: list[str] = []
         """The visible files that are images, or that should be and cannot be read."""
@@ -145,7 +145,7 @@ class Contents:
         """Why each of the tar archives among `images` cannot be opened."""
         self.charts: list[str] = []
         self.own_files: list[str] = []
-        """Facechain's files that are no text."""
+        """The binary files that facechain wrote."""
         self.texts: list[str] = []
         self.litter: list[str] = []
         self.not_checked: dict[str, str] = {}
@@ -179,7 +179,7 @@ class Contents:
         return None
 
     def proof_files(self) -> list[str]:
-        """Return the names of the visible proof files of batches, and of pointers in their place."""
+        """Return the names of the visible proof files of batches, including Git LFS pointers to such files."""
         names = (name for name in self.names if name.endswith(".fcproof") and not is_system_file(name))
         heads = {name: self._head(name) for name in names if not self._is_attached(self._prefix + name)}
         return [
@@ -194,7 +194,11 @@ class Contents:
         return (name for name in self.names if not is_system_file(name))
 
     def unchecked_files(self, further: Sequence[str]) -> tuple[str, ...]:
-        """Name the charts, the files that are `not_checked`, and `further` ones. A hidden folder stands for its files."""
+        """Return the names of the files to report as "not checked".
+
+        These are the charts, and the files in `not_checked` and `further`. A hidden folder is listed once, in place
+        of its files.
+        """
         others = {system_prefix_of(name) or name for name in (*self.not_checked, *further)}
         return (*sorted(others), *self.charts)
 
@@ -205,12 +209,15 @@ class Contents:
         return f"it{rest}" if rest.startswith(" ") else rest[2:] if rest.startswith(": ") else text
 
     def remarks(self) -> dict[str, str]:
-        """Return why the visible files that are `not_checked` were not, as far as that is known."""
+        """Map each visible file in `not_checked` to the reason why it was skipped, if one is known."""
         known = ((name, remark) for name, remark in self.not_checked.items() if remark)
         return {name: self.cause_of(name, remark) for name, remark in known if not is_system_file(name)}
 
     def uncompared_files(self, tables: Collection[str], unchecked: Collection[str]) -> tuple[str, ...]:
-        """Name the files that are neither images nor compared `tables`, apart from those that are named as `unchecked`."""
+        """Return the names of the files to report as "not compared".
+
+        This excludes the images, the `tables` whose labels were compared, and the files reported as `unchecked`.
+        """
         known = {
             *self.images,
             *self.hidden_images,
@@ -224,7 +231,9 @@ class Contents:
         return tuple(sorted(others.difference(unchecked)))
 
     def scan(self, around: Contents | None = None) -> None:
-        """Find out what each file is, and read the tables of labels. The scanned contents `around` these may have more.
+        """Classify each file, and read the tables of labels.
+
+        `around` is the enclosing data set, already scanned. Its tables may also label these images.
 
         Raises:
             MissingPackageError: the images are in tables, and `pyarrow` is not installed.
@@ -272,7 +281,7 @@ class Contents:
         return columnar
 
     def _add_unreadable(self, name: str, cause: str) -> None:
-        """A pointer in the place of a shard fails like a damaged shard. Any other such file is only named."""
+        """Record an unreadable file as not checked, or as damaged if it is a Git LFS pointer to a shard."""
         is_shard = cause == POINTER and not is_system_file(name)
         if is_shard and name.lower().endswith(TAR_SUFFIXES):
             self.images.append(name)
@@ -301,7 +310,10 @@ class Contents:
                     self.tables.unusable[name] = f"{name}: {POINTER}"
 
     def _kind(self, name: str) -> FileKind:
-        """An image's suffix is enough, and so is a failure to read, so that damage is reported and not skipped."""
+        """Classify a file.
+
+        A visible file counts as an image if it has an image's suffix or cannot be read, so that damage is reported.
+        """
         is_visible = not is_system_file(name)
         if is_visible and posixpath.splitext(name)[1].lower() in IMAGE_SUFFIXES:
             return FileKind.IMAGE
@@ -396,7 +408,7 @@ class Contents:
         return not (self.tables or self.has_shards() or self._has_sidecars())
 
     def without_link(self, entry: Entry) -> Entry:
-        """Return an entry that cannot be read if its file is a symbolic link, as `submit` would refuse it."""
+        """Make an entry unreadable if its file is a symbolic link, which `submit` refuses too. Return others as is."""
         file = outer_file(entry.name)
         if not (self.is_whole_folder and (self.path / file).is_symlink()):
             return entry
@@ -497,7 +509,10 @@ class DataSet:
         )
 
     def only_batch(self) -> Contents:
-        """Return the data set as one batch folder, even if it does not say so. It may be inside a folder by itself."""
+        """Return the contents of a data set that the caller takes for a single batch.
+
+        If one batch folder has all the files apart from litter, use it. Otherwise treat the top level as the batch.
+        """
         first = self.batches[0] if self.batches else None
         if first is None or not all(
             name.startswith(first.prefix) or is_litter(name) for name in self.source.names

@@ -89,12 +89,14 @@ def mark_files(
     failed: list[FailedFile] = []
     others: dict[object, frozenset[str]] = {}
 
-    def keep(left_out: LeftOut) -> None:
+    def record_left_out(left_out: LeftOut) -> None:
         others[left_out.path] = frozenset(left_out.others)
         if on_left_out is not None:
             on_left_out(left_out)
 
-    with open_images(paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=keep) as images:
+    with open_images(
+        paths, skip=Path(out), follow_links=True, keep_bombs=True, on_left_out=record_left_out
+    ) as images:
         output = _MarkedFolder(out, marker, watermark=watermark)
         output.reserve_numbers([image.output_name for image in images])
         for number, image in enumerate(images, 1):

@@ -51,7 +51,10 @@ SNAP_PIXELS: Final = 8
 """How far JPEG's noise may reach beyond the edge of an image: one block."""
 
 CIRCLE_SEARCH_SIDES: Final = (240, 440)
-"""Shapes with a longer side below the first are not searched for circles. Larger ones are reduced to the second."""
+"""The minimum and maximum of a shape's longer side in the search for circles.
+
+A smaller shape is skipped, and a larger one is scaled down.
+"""
 
 SEAM_RATIO_MIN: Final = 2.0
 """How much more the brightness changes across the seam between two tiles than near it."""
@@ -59,7 +62,7 @@ SEAM_RATIO_MIN: Final = 2.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outline:
-    """A rectangle whose corners may be rounded, up to a circle."""
+    """A rectangle with a corner radius. A circle is a square whose radius is half its side."""
 
     left: float
     top: float
@@ -68,7 +71,10 @@ class Outline:
     radius: float = 0.0
 
     def distances(self, x: Array, y: Array) -> Array:
-        """Return how far each point of the grid with columns `x` and rows `y` lies outside; negative if inside."""
+        """Return each grid point's signed distance from the outline, which is negative inside.
+
+        The grid has the columns `x` and the rows `y`.
+        """
         across = np.abs(x - self.left - self.width / 2)[None] - self.width / 2 + self.radius
         down = np.abs(y - self.top - self.height / 2)[:, None] - self.height / 2 + self.radius
         beyond = np.sqrt(np.maximum(across, 0) ** 2 + np.maximum(down, 0) ** 2)
@@ -213,7 +219,7 @@ def _snapped(luma: Array, box: Outline) -> Outline:
 
 
 def _fit_circle(luma: Array, x: float, y: float, radius: float) -> Outline | None:
-    """Fit a circle to the strongest edges near a rough one. Return None if too few of them lie on a circle."""
+    """Refine an estimated circle with the strongest edges near it. Return None if too few edges lie on a circle."""
     terms = np.stack([np.cos(ANGLES), np.sin(ANGLES), np.ones(RAYS)], axis=1)
     radii = radius + np.arange(-SNAP_PIXELS - radius / 25, 4, 0.5)
     rays = _rays(luma, x, y, radii)
@@ -234,7 +240,7 @@ def _fit_circle(luma: Array, x: float, y: float, radius: float) -> Outline | Non
 
 
 def _with_and_without_ring(luma: Array, circle: Outline) -> Iterator[Outline]:
-    """Yield a circle, and also its inside if its rim consists of plain rings, as many sites draw around an avatar."""
+    """Yield a circle. If it has a plain border, as many avatars do, also yield the circle inside that border."""
     yield circle
     x, y = circle.left + circle.radius, circle.top + circle.radius
     radii = np.arange(circle.radius - 1, (1 - RING_SHARE_MAX) * circle.radius - 2, -0.5)

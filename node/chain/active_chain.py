@@ -169,7 +169,7 @@ class ChainState(ChainReading):
             stored = reader.get(Table.META, NETWORK_KEY)
             begun = reader.count(Table.HEADERS) > 0
         if stored is None and begun:
-            raise StoreUnsound("meta 'network'", expected=chain.network_id.hex(), got="nothing")
+            raise StoreUnsound("the store's entry 'network'", expected=chain.network_id.hex(), got="nothing")
         if stored is None:
             store.transact(chain._write_genesis)
         elif stored != chain.network_id:

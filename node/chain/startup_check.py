@@ -86,16 +86,20 @@ def read_stored_height(reader: Reader, key: bytes, *, highest: int) -> int:
     value = reader.get(Table.META, key)
     height = int.from_bytes(value or b"", "big")
     if value is not None and (len(value) != _HEIGHT_BYTES or height > highest):
-        raise StoreUnsound(f"meta '{key.decode()}'", expected=f"a height up to {highest}", got=value.hex())
+        raise StoreUnsound(
+            f"the store's entry '{key.decode()}'", expected=f"a height up to {highest}", got=value.hex()
+        )
     return height
 
 
 def check_genesis(stored: bytes | None, network_id: bytes) -> None:
     """Raise StoreUnsound unless the genesis saved in the store is that of the network `network_id`."""
-    with unsound_on_error("meta 'genesis'"):
+    with unsound_on_error("the store's entry 'genesis'"):
         found = Genesis.decode(stored or b"").network_id
     if found != network_id:
-        raise StoreUnsound("meta 'genesis'", expected=f"network {network_id.hex()}", got=found.hex())
+        raise StoreUnsound(
+            "the store's entry 'genesis'", expected=f"network {network_id.hex()}", got=found.hex()
+        )
 
 
 def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights) -> None:
@@ -109,7 +113,7 @@ def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: StoredHeights
     chain, tip = ChainReader(reader), active[-1]
     if chain.tip_hash() != tip.hash:
         got = chain.tip_hash().hex() or "nothing"
-        raise StoreUnsound(f"meta '{TIP_KEY.decode()}'", expected=tip.hash.hex(), got=got)
+        raise StoreUnsound(f"the store's entry '{TIP_KEY.decode()}'", expected=tip.hash.hex(), got=got)
     _check_state(reader, active, marks)
     _check_counts(reader, tip.height, marks)
     size = 0

@@ -87,8 +87,8 @@ class Eraser:
         attaching, affected, gone = attached.batches(), {request.batch for request in requests}, set[bytes]()
         for start in range(0, len(ordered), FILES_PER_READ):
             with self._chain.snapshot() as chain:
-                some = ordered[start : start + FILES_PER_READ]
-                erased = [name for name in some if self._states.state(chain, name) is FileState.ERASED]
+                chunk = ordered[start : start + FILES_PER_READ]
+                erased = [name for name in chunk if self._states.state(chain, name) is FileState.ERASED]
                 affected |= batches_with(chain, erased if attaching else ())
             deleted += self._folders.erase(erased)
             gone.update(erased)

@@ -188,9 +188,9 @@ class MissingImages:
 
     def lost_uploads(self) -> Iterator[list[bytes]]:
         """Yield the lost uploads that this node would serve if it had them, a few or none in each step."""
-        some = [b""]
-        while some := self._folders.uploaded.listed.lost_after(some[-1]):
-            yield [key for key in self.allowed(some) if not self._folders.hidden.is_hidden_by_operator(key)]
+        page = [b""]
+        while page := self._folders.uploaded.listed.lost_after(page[-1]):
+            yield [key for key in self.allowed(page) if not self._folders.hidden.is_hidden_by_operator(key)]
 
     def _is_published(self, chain: ChainReader, place: Place) -> bool:
         return self._states.publication_at(chain, place) is Publication.PUBLISHED

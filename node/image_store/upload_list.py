@@ -1,9 +1,9 @@
 """Keeps an SQLite list of the files that were uploaded to this node, with their totals.
 
-The totals spare a starting node from looking at every file. The list lies outside the folder of uploads, so after that
-folder's loss it still says which files to keep as uploads again.
+A starting node reads the totals instead of scanning every file. The list is stored outside the folder of uploads, so
+if that folder is lost, the node still knows which files to recover.
 
-The files are the truth, and `UploadedFiles.survey` corrects the list. A failure of the list is therefore only logged,
+The files are authoritative, and `UploadedFiles.survey` corrects the list. A failure of the list is therefore only logged,
 and never fails a start, an upload or an erasure. The class is thread-safe, and its calls do file I/O.
 """
 
@@ -20,7 +20,7 @@ from typing import Any, Final
 
 VERSION: Final = 1
 ROWS_PER_STEP: Final = 512
-"""Most files in one query, and in one step of any work that goes through the list."""
+"""Maximum number of files in one query, and in one step of a scan of the list."""
 
 _SCHEMA: Final = f"""
 BEGIN;
@@ -87,7 +87,7 @@ class UploadList:
             try:
                 self._connect(self._path)
             except sqlite3.Error as error:
-                self._begin_again(error)
+                self._recover(error)
 
     def close(self) -> None:
         with self._lock:
@@ -99,20 +99,20 @@ class UploadList:
         return self._database is not None
 
     def add(self, digest: bytes, location: Location, size_bytes: int = 0) -> None:
-        """Note where a file is, and its size in the folder. One `save` then writes many such notes at once."""
+        """Buffer a file's location and its size in the folder. `save` writes the buffered rows."""
         with self._lock:
             self._unsaved.append((digest, int(location), size_bytes))
             self.count += location is Location.FOLDER
             self.size_bytes += size_bytes
 
     def save(self) -> None:
-        """Write what `add` has noted."""
+        """Write the rows that `add` has buffered, in one transaction."""
         with self._lock:
             rows, self._unsaved = self._unsaved, []
             self._change("INSERT OR REPLACE INTO files VALUES (?, ?, ?)", rows)
 
     def forget(self, digests: Iterable[bytes]) -> None:
-        """Remove files from the list, so that they are not missed."""
+        """Remove files from the list, so that they are not reported as lost."""
         with self._lock:
             self.save()
             self._change("DELETE FROM files WHERE digest = ?", [(digest,) for digest in digests])
@@ -132,9 +132,9 @@ class UploadList:
     def _column(self, name: str, digests: Collection[bytes]) -> dict[bytes, int]:
         asked, found = list(digests), dict[bytes, int]()
         for start in range(0, len(asked), ROWS_PER_STEP):
-            some = asked[start : start + ROWS_PER_STEP]
-            query = f"SELECT digest, {name} FROM files WHERE digest IN ({','.join('?' * len(some))})"  # noqa: S608 - no input is inserted
-            found.update(self._rows(query, *some))
+            chunk = asked[start : start + ROWS_PER_STEP]
+            query = f"SELECT digest, {name} FROM files WHERE digest IN ({','.join('?' * len(chunk))})"  # noqa: S608 - no input is inserted
+            found.update(self._rows(query, *chunk))
         return found
 
     def starting_with(self, first: int) -> dict[bytes, int]:
@@ -153,7 +153,7 @@ class UploadList:
         self._change("INSERT OR REPLACE INTO attachments VALUES (?, ?, ?)", rows)
 
     def forget_attachments(self, batch: bytes, digests: Iterable[bytes] | None = None) -> None:
-        """Remove some of a batch's attached files from the list, or all."""
+        """Remove these attached files of a batch from the list. If `digests` is None, remove all of them."""
         if digests is None:
             self._change("DELETE FROM attachments WHERE batch = ?", [(batch,)])
         else:
@@ -210,12 +210,12 @@ class UploadList:
 
     def _on_error(self, error: sqlite3.Error) -> None:
         if _is_damage(error):
-            self._begin_again(error)
+            self._recover(error)
         elif str(error) != self._last_error:
             self._last_error = str(error)
             _log.warning("%s could not be used, and will be corrected later: %s", self._path, error)
 
-    def _begin_again(self, error: Exception) -> None:
+    def _recover(self, error: Exception) -> None:
         """Replace a damaged list. After any other error, such as a full disk, keep the file and work in memory."""
         self._disconnect()
         if self._path is not None and _is_damage(error):

@@ -1,4 +1,7 @@
-"""Lists the chain's data sets, and joins all indexes of blocks into one database (see `block_index`).
+"""Lists and searches the chain's data sets.
+
+`Catalogue` keeps this list in the same SQLite database as the indexes of batch groups, stages and watermarks, from
+which it inherits. `block_index` keeps that database up to date with the chain.
 
 A data set is a published batch whose parts are all on the chain. The catalogue holds only what a later block cannot
 change, so withdrawals and the names of keys are looked up for each page. A page costs the same on any chain, and a
@@ -119,14 +122,14 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     def __init__(self) -> None:
         super().__init__()
         self._models: dict[bytes, Stage | None] = {}
-        """Recently named models. An id fixes its stage, so none goes stale."""
+        """A cache of models' stages by id. A stage never changes, so no entry goes stale."""
 
     def title(self, snapshot: HasChain, header: BatchHeader) -> str | None:
         """Return the title of any batch on the chain, or None if it has none."""
         return _title(snapshot.chain, header)
 
     def published_parts(self, snapshot: HasChain, ids: Sequence[bytes]) -> tuple[PublishedPart, ...]:
-        """Return the parts with these ids, which must be on the chain, or none unless all are published."""
+        """Return the parts with these ids, which must be on the chain. If any is not published, return nothing."""
         chain = snapshot.chain
         with self._following(chain):
             if self._highest_gap():
@@ -150,7 +153,9 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         Each word must be in the title, the model's name or the author's name from `names`, or be the start of
         the id or of the author's key. Texts are compared in their `search_form`. Nothing that `text` hides is
         returned, matched or counted.
-        With `before`, this raises IndexIncomplete, since the data sets are numbered when all are known.
+
+        Raises:
+            IndexIncomplete: `before` was given while the index is being built, when data sets have no numbers yet.
         """
         wanted = set(search_form(words).split())
         names = {key: search_form(name) for key, name in names.items()} if wanted else {}
@@ -197,7 +202,7 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
     def _matching_only_hidden_title(
         self, words: Iterable[str], names: Mapping[bytes, str], hidden: Iterable[bytes], text: ShownText
     ) -> set[int]:
-        """Return the positions of the data sets that may have a hidden title, and do not match as they are shown."""
+        """Return the positions of the data sets with hidden text whose visible text does not match `words`."""
         query = f"{_DATA_SETS} WHERE first = ?1 OR clustering = ?1"
         found = set()
         for position, row in {row[-1]: row for item in hidden for row in self._rows(query, item)}.items():
@@ -212,7 +217,11 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
         return entry.with_text(title, model)
 
     def _resolved(self, entry: DataSetEntry) -> DataSetEntry:
-        """Make a split data set agree with what its group's id leads to now, since any key may add to a group."""
+        """Update the id and the parts of a split data set.
+
+        Any key may add parts to a group, so the group's id may by now resolve to another batch. The data set is
+        then identified by its first part.
+        """
         first = entry.parts[0]
         if len(entry.parts) == 1:
             return entry
@@ -267,7 +276,7 @@ class Catalogue(GroupIndex, StageIndex, WatermarkIndex):
             self._rows("UPDATE data_sets SET number = ? WHERE position = ?", number, position)
 
     def _list_if_complete(self, position: int, part: PublishedPart) -> None:
-        """List a split batch if the part at `position` is the last that it lacked."""
+        """List a split batch if the part at `position` completes it."""
         group = part.header.group
         listed = self._rows("SELECT parts FROM data_sets WHERE id = ?", group)
         used = {item for (parts,) in listed for item in _split(parts)}
@@ -322,7 +331,7 @@ def _searched(text: str | None) -> bytes:
 
 
 def _utf8(text: str) -> bytes:
-    """Texts are searched as bytes, because a visitor's word may have characters that SQLite's strings cannot."""
+    """Encode a text for searching. A query may contain lone surrogates, which SQLite's strings cannot store."""
     return text.encode(errors="surrogatepass")
 
 

@@ -25,8 +25,9 @@ _BUILD: Final = re.compile(r"facechain/([0-9]{1,6})\.([0-9]{1,6})\.([0-9]{1,6})(
 def examine_peer_versions(
     status: Mapping[str, Any], peers: Sequence[Mapping[str, Any]]
 ) -> Iterator[DoctorFinding]:
-    """Warn of peers that lack the scheduled protocol version, or else the recommended one if that is still to come.
+    """Warn about peers that do not support the network's next protocol version.
 
+    That is the scheduled version. If none is scheduled, it is the recommended one, unless the chain already uses it.
     The arguments are the answer of `GET /v1/status`, and the list `peers` of `GET /v1/peers`.
     """
     upgrade = status.get("upgrade")

@@ -93,7 +93,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
         raise MaintenanceRefused(
             "a pruned store cannot be reindexed, because block bodies are missing; remove it and sync again"
         )
-    with damage_at("meta 'genesis'"):
+    with damage_at("the store's entry 'genesis'"):
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
     done = Reindexed()
     stored = _read_headers(reader, done)

@@ -143,19 +143,23 @@ def _check_tip(name: str, reader: Reader, report: VerifyReport, progress: Progre
     if genesis_bytes is None and not reader.count(Table.HEADERS) and reader.count(Table.META) == 1:
         raise no_chain_error(name)
     if genesis_bytes is None:
-        raise StoreDamage("meta 'genesis'", expected="the network's genesis", got="nothing")
-    with damage_at("meta 'genesis'"):
+        raise StoreDamage("the store's entry 'genesis'", expected="the network's genesis", got="nothing")
+    with damage_at("the store's entry 'genesis'"):
         genesis = Genesis.decode(genesis_bytes)
-    check_same("meta 'network'", genesis.network_id, reader.get(Table.META, NETWORK_KEY))
+    check_same("the store's entry 'network'", genesis.network_id, reader.get(Table.META, NETWORK_KEY))
     tip = reader.get(Table.META, TIP_KEY) or b""
     row = reader.get(Table.HEADERS, tip) if tip else None
     if row is None:
-        raise StoreDamage("meta 'tip'", expected="the hash of a stored header", got=tip.hex() or "nothing")
+        raise StoreDamage(
+            "the store's entry 'tip'", expected="the hash of a stored header", got=tip.hex() or "nothing"
+        )
     height = reader.count(Table.ACTIVE) - 1
     check_same("the active chain's last row", tip, reader.get(Table.ACTIVE, height_key(max(height, 0))))
     for key, value in reader.scan(Table.META):
         if key not in META_KEYS and not key.startswith((WORK_PREFIX, REFUSED_PREFIX)):
-            raise StoreDamage(f"meta {key!r}", expected="a key of this schema", got=f"{len(value)} bytes")
+            raise StoreDamage(
+                f"the store's entry {key!r}", expected="a key of this schema", got=f"{len(value)} bytes"
+            )
     report.network, report.height, report.tip = genesis.network_id, height, tip
     report.pruned_below = _height(reader, PRUNED_KEY, height)
     report.base_height = _height(reader, BASE_KEY, height)
@@ -174,5 +178,7 @@ def _height(reader: Reader, key: bytes, highest: int) -> int:
         return 0
     found = int.from_bytes(value, "big")
     if len(value) != 8 or found > highest:
-        raise StoreDamage(f"meta {key!r}", expected=f"a height up to {highest}", got=value.hex())
+        raise StoreDamage(
+            f"the store's entry '{key.decode()}'", expected=f"a height up to {highest}", got=value.hex()
+        )
     return found

@@ -96,7 +96,7 @@ def _check_active(job: VerifyContext, headers: dict[bytes, tuple[SealedHeader, i
             check_same(f"{place}: link to the block below", previous, sealed.header.previous)
         previous = block_hash
         job.active.append(block_hash)
-    check_same("meta 'tip'", previous, job.report.tip)
+    check_same("the store's entry 'tip'", previous, job.report.tip)
     job.report.note(Level.FILE, "active chain: one unbroken line from block 0 to the tip", len(active))
 
 
@@ -232,7 +232,9 @@ def _check_checkpoint(job: VerifyContext, named: set[int]) -> None:
     lowest = 0 if accepted is None else accepted[0]
     if not lowest <= stored <= job.report.height:
         raise StoreDamage(
-            "meta 'checkpoint'", expected=f"a height from {lowest} to {job.report.height}", got=str(stored)
+            "the store's entry 'checkpoint'",
+            expected=f"a height from {lowest} to {job.report.height}",
+            got=str(stored),
         )
     if stored != lowest and stored not in named:
         job.report.not_checked.append(

@@ -134,7 +134,7 @@ class HeaderSync:
 
         Returns the actions to carry out, and whether the previous header request to that peer has timed out.
         """
-        if state.headers_deadline is not None and now >= state.headers_deadline + self._waited(state):
+        if state.headers_deadline is not None and now >= state.headers_deadline + self._grace_seconds(state):
             state.headers_deadline = None
             return [self.ask(peer, now)], True
         if state.ask_again is not None and now >= state.ask_again and state.headers_deadline is None:
@@ -145,11 +145,11 @@ class HeaderSync:
             return [self.ask(peer, now, after=state.headers_end)], False
         return [], False
 
-    def _waited(self, state: SyncPeer) -> float:
-        """Return the seconds that a request for headers gains from earlier requests and from a slow transfer."""
-        return state.clock.waited(self._asked(state)) + state.clock.extra_seconds()
+    def _grace_seconds(self, state: SyncPeer) -> float:
+        """Return how long to extend a header request's deadline, for queueing behind others and for a slow transfer."""
+        return state.clock.waited(self._request_time(state)) + state.clock.extra_seconds()
 
-    def _asked(self, state: SyncPeer) -> float:
+    def _request_time(self, state: SyncPeer) -> float:
         return (state.headers_deadline or 0.0) - self._limits.headers_timeout
 
     def _is_far_ahead(self, node: HeaderNode | None) -> bool:
@@ -166,7 +166,7 @@ class HeaderSync:
         """
         state = self._peers[peer]
         if state.headers_deadline is not None:
-            state.clock.on_answer(self._asked(state), now)
+            state.clock.on_answer(self._request_time(state), now)
         state.headers_deadline = None
         headers = self._before_refused(headers)
         is_full = len(headers) == MAX_HEADERS

@@ -44,8 +44,12 @@ def read_references(body: bytes, network_id: bytes, *, max_bytes: int) -> tuple[
     if not frames or not verify_signature(
         author, signature, Purpose.API, network_id, tagged_hash(_TAG, frames)
     ):
-        raise DecodeError("references", expected="a key, its signature and references", got="other bytes")
+        raise DecodeError(
+            "upload of reference images",
+            expected="a public key, a valid signature and at least one image",
+            got="an invalid signature" if frames else "no image",
+        )
     items = split_objects(frames, max_objects=REFERENCES_MAX, max_bytes=HASH_BYTES + max_bytes)
     if any(len(item) <= HASH_BYTES for item in items):
-        raise DecodeError("reference", expected="a file hash and an image", got="fewer bytes")
+        raise DecodeError("reference image", expected="a file hash followed by an image", got="no image")
     return author, {item[:HASH_BYTES]: item[HASH_BYTES:] for item in items}

@@ -45,7 +45,7 @@ async def _drop(page: Page, files: dict[str, bytes]) -> str | None:
     return await page.locator("[data-verdict]").get_attribute("data-verdict")
 
 
-async def test_a_dropped_image_is_verified_without_asking_anybody_else(
+async def test_dropped_image_is_verified_without_third_party_requests(
     browser: Browser, tmp_path: Path
 ) -> None:
     async with serve(objects=tmp_path) as served, browse(browser) as (context, seen):
@@ -94,7 +94,7 @@ async def test_files_dropped_on_the_detect_page_wait_for_its_button(browser: Bro
         assert await page.locator("[data-proof]").get_attribute("data-proof") == "verified"
 
 
-async def test_the_first_page_follows_the_tip_in_place_and_says_when_it_cannot(browser: Browser) -> None:
+async def test_home_page_shows_new_blocks_and_reports_a_lost_connection(browser: Browser) -> None:
     async with AsyncExitStack() as stack:
         served = await stack.enter_async_context(serve())
         context, seen = await stack.enter_async_context(browse(browser))
@@ -129,7 +129,7 @@ async def test_everything_works_without_scripts(browser: Browser) -> None:
         check_own_requests(served, seen)
 
 
-async def test_no_page_is_wider_than_a_telephone(browser: Browser) -> None:
+async def test_pages_fit_a_phone_screen(browser: Browser) -> None:
     async with serve() as served, browse(browser) as (context, _):
         told = await register(served.node)
         training = make_stage(StageType.TRAINING, told.dataset.id, name="Long" * 30, note="x" * 200)
@@ -173,7 +173,7 @@ async def look_up(page: Page, data: bytes) -> str:
     return await page.locator("#exact").inner_text()
 
 
-async def test_a_picture_is_looked_up_by_its_hash_and_sent_only_by_its_button(browser: Browser) -> None:
+async def test_image_is_looked_up_by_hash_and_uploaded_only_on_click(browser: Browser) -> None:
     async with serve() as served, browse(browser) as (context, _):
         told = await register(served.node)
         sent = []

@@ -110,7 +110,7 @@ def test_suggested_command_writes_an_exact_folder(check, form):
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_part_is_proven_and_incomplete(check, form):
+def test_subset_is_proven_but_reported_as_incomplete(check, form):
     drop_first_person()
     path = FORMS[form](FACES, OUT)
     for text in (*check(path, code=int(form in NAMED_FORMS)), *check(path, "--subset")):
@@ -135,7 +135,7 @@ def test_foreign_image_always_fails(check, form):
 
 @pytest.mark.parametrize("form", ["folder", "zip"])
 @pytest.mark.parametrize("tables", ["one", "one for each split"])
-def test_split_set_is_proven_and_moved(check, form, tables):
+def test_split_set_is_proven_and_its_images_are_reported_as_moved(check, form, tables):
     rows = list(read_metadata(FACES))
     for number, row in enumerate(rows):
         name = f"{('train', 'val')[number // 2]}/{number}.png"
@@ -203,7 +203,7 @@ def test_notes_among_the_images_of_a_wide_pattern_are_allowed(check):
     assert all("Proven:" in text and "Not checked" not in text for text in check(FACES))
 
 
-def test_card_of_a_plain_folder_is_named_if_it_leads_out(check):
+def test_card_that_points_outside_a_plain_folder_is_reported_as_not_checked(check):
     path = FORMS["renamed, with CSV"](FACES, OUT)
     written(path / "README.md", card("configs: [{config_name: default, data_dir: ../photos}]"))
     assert "Not checked: README.md." in check(path, offline_code=2)[0]
@@ -247,7 +247,7 @@ def test_compressed_arrow_is_read_unless_it_declares_too_much(check, monkeypatch
         assert "more than 1,048,576 bytes" in check(write(pa.table({"image": column})), "--json", code=3)[0]
 
 
-def test_several_ids_are_their_batches(check, network, capsys):
+def test_several_batch_ids_are_each_audited_as_a_batch(check, network, capsys):
     found = output(capsys, "audit", *network.batches, "--out", "a.csv", "--no-regenerate", *check.trust)
     assert ([batch["id"] for batch in found["batches"]], found["audited"]) == (list(network.batches), 6)
 
@@ -387,7 +387,7 @@ POINTER = b"version https://git-lfs.github.com/spec/v1\noid sha256:" + b"a" * 64
         ("smile\n{},{other_smile:.1f}", 0),
     ],
 )
-def test_further_table_fails_only_in_the_labels_own_terms(check, table, code):
+def test_extra_table_fails_only_if_it_contradicts_a_registered_label(check, table, code):
     first = next(read_metadata(FACES))
     others = {"other_age": "0-2" if first["age"] != "0-2" else "70+", "other_smile": first["smile"] == "no"}
     written(FACES / "mine.csv", f"file,{table.format(first['file_name'], **others)}\n".encode())
@@ -474,7 +474,7 @@ def test_answer_names_the_file_its_cause_and_the_next_step(check, name, make, co
 
 
 @pytest.mark.parametrize("data,cause", [(POINTER, "Git LFS"), (tarred({"a": b""}, "w:bz2"), "unpack it")])
-def test_single_file_that_cannot_be_read_gets_its_cause(check, data, cause):
+def test_unreadable_single_file_is_reported_with_the_cause(check, data, cause):
     assert all(cause in text for text in check(written(OUT / "faces.bin", data), code=3))
 
 

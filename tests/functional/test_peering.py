@@ -57,9 +57,7 @@ def stored(folder: Path) -> StoredPeers:
         return load_stored_peers(store, random=Random(1), new_secret=lambda: bytes(32))
 
 
-async def test_the_peers_of_a_stop_in_order_are_the_anchors_of_the_next_start(
-    tmp_path: Path, genesis: Genesis
-) -> None:
+async def test_clean_shutdown_saves_block_relay_peers_as_anchors(tmp_path: Path, genesis: Genesis) -> None:
     async with live_node(tmp_path / "a", genesis) as first:
         async with live_node(tmp_path / "b", genesis) as second:
             seek_blocks_alone(second)
@@ -70,14 +68,14 @@ async def test_the_peers_of_a_stop_in_order_are_the_anchors_of_the_next_start(
             secret = second.node.peering.book.secret
         assert stored(tmp_path / "b").anchors == (where,)
         memory = stored(tmp_path / "b")
-        assert memory.anchors == (), "whoever starts takes them away"
+        assert memory.anchors == (), "loading the anchors deletes them"
         assert memory.book.secret == secret
         entry = memory.book.get(where)
         assert entry is not None
         assert entry.tried
 
 
-async def test_an_anchor_is_dialed_before_what_the_book_says(tmp_path: Path, genesis: Genesis) -> None:
+async def test_anchor_is_dialed_before_the_address_book(tmp_path: Path, genesis: Genesis) -> None:
     async with live_node(tmp_path / "a", genesis) as first:
         async with live_node(tmp_path / "b", genesis) as second:
             seek_blocks_alone(second)
@@ -90,9 +88,7 @@ async def test_an_anchor_is_dialed_before_what_the_book_says(tmp_path: Path, gen
             assert link.blocks_only
 
 
-async def test_blocks_pass_over_a_connection_for_blocks_alone_and_nothing_else(
-    tmp_path: Path, genesis: Genesis
-) -> None:
+async def test_block_relay_connection_carries_only_blocks(tmp_path: Path, genesis: Genesis) -> None:
     builder = ChainBuilder(genesis)
     waiting, sealed = (builder.statement(SUBMITTER, Cancel(note=note)) for note in ("waits", "sealed"))
     async with (
@@ -126,8 +122,10 @@ async def test_blocks_pass_over_a_connection_for_blocks_alone_and_nothing_else(
         await first.until(lambda: first.height == 2)
 
 
-async def test_a_feeler_leaves_a_connection_of_its_node_alone(tmp_path: Path, genesis: Genesis) -> None:
-    """The node with the smaller key dials: of two connections that cross, its own would stay."""
+async def test_feeler_to_a_connected_peer_keeps_the_existing_connection(
+    tmp_path: Path, genesis: Genesis
+) -> None:
+    """The feeler comes from the smaller key, whose connection would win the tie-break between duplicates."""
     smaller, larger = sorted(("one", "other"), key=lambda name: NodeKey.from_seed(seed(name)).public)
     elsewhere = Endpoint(host="127.0.0.1", port=1)
     async with (
@@ -155,7 +153,7 @@ async def test_a_feeler_leaves_a_connection_of_its_node_alone(tmp_path: Path, ge
         assert list(second.node.hub.links.values()) == [there]
 
 
-async def test_a_feeler_finds_out_that_an_address_works_and_leaves(tmp_path: Path, genesis: Genesis) -> None:
+async def test_feeler_marks_an_address_as_tried_and_disconnects(tmp_path: Path, genesis: Genesis) -> None:
     async with (
         live_node(tmp_path / "a", genesis) as first,
         live_node(tmp_path / "b", genesis, max_outbound=0) as second,
@@ -169,7 +167,7 @@ async def test_a_feeler_finds_out_that_an_address_works_and_leaves(tmp_path: Pat
         assert not second.node.hub.links
 
 
-async def test_a_ban_by_the_node_is_on_disk_at_once(tmp_path: Path, genesis: Genesis) -> None:
+async def test_automatic_ban_is_saved_immediately(tmp_path: Path, genesis: Genesis) -> None:
     async with (
         live_node(tmp_path / "a", genesis) as first,
         live_node(tmp_path / "b", genesis, peers=[first]) as second,

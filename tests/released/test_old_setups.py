@@ -39,7 +39,7 @@ def test_numbered_people_are_released_with_a_warning(names, tmp_path, capsys):
     "options, cluster",
     [((), "variable://, which RAY_ADDRESS names"), (("--ray-address", "option://"), "option://")],
 )
-def test_ray_address_names_the_cluster_unless_the_option_does(options, cluster, tmp_path):
+def test_ray_address_variable_is_the_default_for_the_option(options, cluster, tmp_path):
     command = ["anonymize", write_people(tmp_path / "in", ["a"]), "--aligned", "--out", tmp_path / "out"]
     done = subprocess.run(
         [*ONLY_LOOPBACK, sys.executable, "-m", "facechain.cli", *command, "--engine", "ray", *options],

@@ -134,7 +134,7 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
     sidecars, entries = _sidecars(path, source, names)
     if len(sidecars) > 1:
         raise BatchRejected(
-            f"{path} has {len(sidecars)} files {NUMBERING_FILE}, but may have only one"
+            f"{path} has {len(sidecars)} files named {NUMBERING_FILE}, but only one is allowed"
         ).with_values(expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
     numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
     return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None

@@ -92,13 +92,13 @@ def _finish(writer: Writer) -> None:
 
 
 def _empty(store: Store, table: Table) -> None:
-    def some(writer: Writer) -> int:
+    def delete_chunk(writer: Writer) -> int:
         keys = [key for key, _ in writer.scan(table, limit=STEP_ROWS)]
         for key in keys:
             writer.delete(table, key)
         return len(keys)
 
-    while store.transact(some):
+    while store.transact(delete_chunk):
         pass
 
 

@@ -74,17 +74,17 @@ class ProofReader:
                 if not given:
                     raise
         if not (given or inside):
-            raise UsageError(f"{data_set.path} needs the proof of its batch, and holds none", advice=_SAVE_IT)
+            raise UsageError(f"{data_set.path} contains no proof file, and none was given", advice=_SAVE_IT)
         return merge_proofs(given or inside, inside if given else ())
 
     def read_one(self, proof: Path | bytes) -> RegisteredBatch:
-        """Return the batch of one proof file, with the errors of `read`."""
+        """Verify one proof file, and return its batch. Raises the same errors as `read`."""
         if isinstance(proof, bytes):
             return self._verify("proof", proof)
         return self._verify(str(proof), read_path(str(proof), MAX_BATCH_PROOF_BYTES, BatchRejected))
 
     def read_only_batch(self, proof: Path | bytes) -> RegisteredBatch:
-        """Return the batch of a proof file, or of the proofs in an archive, with the errors of `read`."""
+        """Return the single batch that a proof file or an archive proves. Raises the same errors as `read`."""
         if isinstance(proof, bytes) or not holds_many(Path(proof)):
             return self.read_one(proof)
         with open_data_set(Path(proof), error=BatchRejected) as data_set:
@@ -157,7 +157,7 @@ def merge_proofs(
 
 
 def _merge_part(proofs: Sequence[tuple[BatchPart, PartEvidence]]) -> tuple[BatchPart, PartEvidence]:
-    """Take the proof with the gravest result for the part as a whole, and the withdrawn and erased images of all."""
+    """Merge the proofs of one part: keep the most serious result, and combine their withdrawn and erased images."""
 
     def rank(proof: tuple[BatchPart, PartEvidence]) -> tuple[bool, bool, bool, int, bytes]:
         claim, evidence = proof[0].claim, proof[1].evidence
@@ -182,10 +182,12 @@ def _merge_part(proofs: Sequence[tuple[BatchPart, PartEvidence]]) -> tuple[Batch
 
 
 def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only: bool) -> RegisteredBatch:
-    """Return the batch that a folder claims to be. The only folder is compared with the only proof in any case.
+    """Return the batch among `proofs` that a folder claims to be.
+
+    If there is only one folder (`is_only`) and one proof, return that batch even if it does not match.
 
     Raises:
-        UsageError: no proof is that of the folder's whole batch.
+        UsageError: no proof matches the folder, or the proof lacks parts of its batch.
     """
     named, records = named_in(folder), records_in(folder)
     fitting = [
@@ -198,7 +200,7 @@ def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only
     )
     fitting += [batch for batch in proofs if records and packed_records(batch) == records]
     if not fitting and not (is_only and len(proofs) == 1):
-        raise UsageError(f"no proof file is that of the batch in {folder.path}", advice=_SAVE_IT)
+        raise UsageError(f"none of the proof files matches the batch in {folder.path}", advice=_SAVE_IT)
     batch = (fitting or proofs)[0]
     count = batch.provenance.header.part_count
     if len(batch.parts) != count and not is_fetched_part(folder, batch.id):
@@ -209,7 +211,11 @@ def choose_proof(folder: Contents, proofs: Sequence[RegisteredBatch], *, is_only
 
 
 async def fetch_batch_proof(client: NodeApi, found: BatchAudit | DataSetAudit) -> Proof:
-    """Fetch the proof file of the batch that was audited. Raise NoProof if that file would pass what the audit failed."""
+    """Fetch the proof file of the audited batch.
+
+    Raises:
+        NoProof: the audit did not cover exactly one batch, or found a fault that a proof file cannot show.
+    """
     audits, loose = ((found,), None) if isinstance(found, BatchAudit) else (found.batches, found.loose)
     batches = [
         *(audit.batch for audit in audits),

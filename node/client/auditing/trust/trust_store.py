@@ -86,7 +86,7 @@ class TrustStore:
                 chain = HeaderChain(genesis, headers)
                 await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
             write_durably(self._headers, headers.keep(HEADERS_KEPT).encode())
-            self._cached_headers = self._stamp(), headers
+            self._cached_headers = self._headers_file_version(), headers
         self.remember(seen)
         return TrustAnchors(network_id=self.network_id, headers=headers, seen=seen)
 
@@ -96,15 +96,15 @@ class TrustStore:
         from .....consensus.base.errors import ConsensusError
 
         try:
-            stamp = self._stamp()
-            if self._cached_headers is None or self._cached_headers[0] != stamp:
+            version = self._headers_file_version()
+            if self._cached_headers is None or self._cached_headers[0] != version:
                 kept = SavedHeaders.decode(self._headers.read_bytes())
-                self._cached_headers = stamp, LightClient.from_kept(genesis, kept)
+                self._cached_headers = version, LightClient.from_kept(genesis, kept)
         except (FileNotFoundError, ConsensusError):
             return None  # a damaged file is rebuilt from the node's headers
         return self._cached_headers[1]
 
-    def _stamp(self) -> tuple[int, int]:
+    def _headers_file_version(self) -> tuple[int, int]:
         """Return the inode and modification time of the headers file, which change when it is replaced."""
         found = self._headers.stat()
         return found.st_ino, found.st_mtime_ns

@@ -1,4 +1,4 @@
-"""Who is in each picture, in the layouts in which data sets are handed on."""
+"""Identities are read from the folder layouts and tables that common data sets use."""
 
 import zipfile
 from pathlib import Path
@@ -12,7 +12,7 @@ from support.faces import made_faces, png
 
 
 def opened(root: Path, files: dict[str, bytes | str]) -> FaceSet:
-    """A data set of these files; a name that ends in a slash is no file but gets as many pictures as its value."""
+    """Write these files below `root`, and open them as a data set."""
     for name, content in files.items():
         path = root / name
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -29,7 +29,7 @@ def people(faces: FaceSet) -> dict[str, str]:
     return dict(zip(faces.names, faces.identities, strict=True))
 
 
-def test_a_folder_per_person_names_people_and_says_so(tmp_path: Path) -> None:
+def test_folder_names_become_identities_with_a_remark(tmp_path: Path) -> None:
     faces = opened(
         tmp_path,
         pictures("lfw/Ann_Lee/Ann_Lee_0001.jpg", "lfw/Ann_Lee/Ann_Lee_0002.jpg", "lfw/Bo/Bo_0001.jpg"),
@@ -38,7 +38,7 @@ def test_a_folder_per_person_names_people_and_says_so(tmp_path: Path) -> None:
     assert faces.census.remarks == ["2 people, one for each folder (labels.csv would override this)"]
 
 
-def test_folders_whose_files_are_numbered_anew_are_people(tmp_path: Path) -> None:
+def test_folders_that_restart_file_numbers_are_identities(tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures("n01/0001.png", "n01/0002.png", "n02/0001.png", "n02/0002.png"))
     assert faces.identities == ("n01", "n01", "n02", "n02")
 
@@ -52,7 +52,9 @@ def test_folders_whose_files_are_numbered_anew_are_people(tmp_path: Path) -> Non
         ("a/0.png", "0.png"),
     ],
 )
-def test_other_folders_are_no_people_and_that_is_told(names: tuple[str, ...], tmp_path: Path) -> None:
+def test_other_folder_layouts_give_no_identities_and_a_warning(
+    names: tuple[str, ...], tmp_path: Path
+) -> None:
     faces = opened(tmp_path, pictures(*names))
     assert set(faces.identities) == {""}
     assert (
@@ -61,7 +63,7 @@ def test_other_folders_are_no_people_and_that_is_told(names: tuple[str, ...], tm
     )
 
 
-def test_a_table_of_people_decides_over_folders(tmp_path: Path) -> None:
+def test_identity_table_overrides_folder_names(tmp_path: Path) -> None:
     files = pictures("n01/0001.png", "n02/0001.png") | {"labels.csv": "file,identity\nn01/0001.png,Ann\n"}
     faces = opened(tmp_path, files)
     assert faces.identities == ("Ann", "")
@@ -69,7 +71,7 @@ def test_a_table_of_people_decides_over_folders(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("letters", ["labels.csv", "Labels.CSV"])
-def test_rows_find_their_pictures_by_other_spellings(letters: str, tmp_path: Path) -> None:
+def test_rows_match_images_despite_differently_spelled_paths(letters: str, tmp_path: Path) -> None:
     faces = opened(
         tmp_path,
         pictures("a/Jose\u0301 1.png", "a/2.PNG", "b/3.webp", "b/4.png")
@@ -78,25 +80,25 @@ def test_rows_find_their_pictures_by_other_spellings(letters: str, tmp_path: Pat
     assert people(faces) == {"a/Jose\u0301 1.png": "Ann", "a/2.PNG": "Bo", "b/3.webp": "Cy", "b/4.png": "Di"}
 
 
-def test_a_table_beside_its_pictures_says_nothing_of_others(tmp_path: Path) -> None:
+def test_table_beside_images_applies_only_to_its_folder(tmp_path: Path) -> None:
     tables = {"a/labels.csv": "file,identity\n1.png,Ann\n2.png,Gone\n"}
     faces = opened(tmp_path, pictures("a/1.png", "b/2.png") | tables)
     assert people(faces) == {"a/1.png": "Ann", "b/2.png": ""}
 
 
-def test_rows_that_disagree_about_a_picture_name_nobody(tmp_path: Path) -> None:
+def test_ambiguous_rows_leave_an_image_without_identity(tmp_path: Path) -> None:
     tables = {"lists/labels.csv": "file,identity\nx/1.png,Ann\ny/1.png,Bo\n"}
     assert opened(tmp_path, pictures("1.png") | tables).identities == ("",)
 
 
-def test_a_table_without_identities_is_named(tmp_path: Path) -> None:
+def test_table_without_an_identity_column_is_reported(tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures("1.png") | {"labels.csv": "image;hair\n1.png;red\n"})
     assert faces.census.left_out == {"tables of other content": 1}
     assert "needs the columns file and identity, but starts with 'image;hair'" in faces.census.remarks[0]
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
-def test_celebas_list_counts_wherever_it_lies(is_packed: bool, tmp_path: Path) -> None:
+def test_celeba_identity_list_is_found_in_another_folder_or_archive(is_packed: bool, tmp_path: Path) -> None:
     """The layout of its Google Drive: `Anno` with the list, `Img` with the photographs in an archive."""
     listed = "000001.jpg 77\r\n000002.jpg 78\r\n"
     (tmp_path / "CelebA/Img").mkdir(parents=True)
@@ -129,7 +131,7 @@ def test_two_spellings_of_a_name_are_one_person(tmp_path: Path) -> None:
     assert faces.identities == ("Ann Lee", "Ann Lee", "Bo")
 
 
-def test_the_same_person_is_on_one_side_however_the_table_was_written(tmp_path: Path) -> None:
+def test_split_keeps_identities_apart_with_a_semicolon_table(tmp_path: Path) -> None:
     names = [f"{number:02d}.png" for number in range(40)]
     images = np.random.default_rng(1).integers(0, 256, (40, 8, 8, 3), np.uint8)
     files: dict[str, bytes | str] = {name: png(image) for name, image in zip(names, images, strict=True)}
@@ -144,7 +146,7 @@ def test_the_same_person_is_on_one_side_however_the_table_was_written(tmp_path: 
 
 @pytest.mark.parametrize("copy", ["a/Bo_1 - Copy.png", "Best/holiday.png"])
 @pytest.mark.parametrize("has_table", [True, False])
-def test_a_copy_that_comes_first_keeps_the_person(copy, has_table, tmp_path):
+def test_duplicate_that_is_read_first_inherits_the_identity(copy, has_table, tmp_path):
     files = pictures("lfw/Ann/Ann_1.png", "lfw/Bo/Bo_1.png")
     files[copy] = files["lfw/Bo/Bo_1.png"]
     if has_table:
@@ -152,13 +154,13 @@ def test_a_copy_that_comes_first_keeps_the_person(copy, has_table, tmp_path):
     assert people(opened(tmp_path, files)) == {copy: "Bo", "lfw/Ann/Ann_1.png": "Ann"}
 
 
-def test_a_backup_of_a_folder_makes_no_two_people(tmp_path):
+def test_folder_and_its_backup_are_not_identities(tmp_path):
     files = pictures("backup/1.png", "backup/2.png", "originals/3.png")
     files["originals/1.png"] = files["backup/1.png"]
     assert opened(tmp_path, files).identities == ("", "", "")
 
 
-def test_a_stray_picture_costs_nobody_else_their_name(tmp_path):
+def test_stray_image_does_not_affect_other_identities(tmp_path):
     faces = opened(tmp_path, pictures("Ann/Ann_1.png", "Ann/scan.png", "Bo/Bo_1.png", "cover.png"))
     assert faces.identities == ("Ann", "Ann", "Bo", "")
     assert faces.census.remarks[0].startswith("2 people")
@@ -171,7 +173,7 @@ def test_folders_below_a_person_are_not_taken_for_people(tmp_path):
     assert faces.census.remarks[0].startswith("no people are named")
 
 
-def test_people_are_found_below_the_parts_of_a_data_set(tmp_path):
+def test_identities_are_found_inside_train_and_test_folders(tmp_path):
     faces = opened(tmp_path, pictures("vgg/vgg_test/n01/1.png", "vgg/vgg_train/n02/1.png"))
     assert faces.identities == ("n01", "n02")
 
@@ -191,18 +193,18 @@ def test_tables_and_columns_under_other_names(name, text, tmp_path):
     assert opened(tmp_path, pictures("1.png") | {name: text}).identities == ("celeba_7",)
 
 
-def test_labels_csv_decides_over_an_export_beside_it(tmp_path):
+def test_labels_csv_overrides_labels_txt(tmp_path):
     tables = {"labels.csv": "file,identity\n1.png,Ann\n", "labels.txt": "file,identity\n1.png,Bo\n"}
     assert opened(tmp_path, pictures("1.png") | tables).identities == ("Ann",)
 
 
-def test_a_number_is_one_person_with_decimals_or_without(tmp_path):
+def test_integer_and_decimal_ids_are_the_same_identity(tmp_path):
     table = "file,identity\n0.png,7\n1.png,7.0\n2.png,70\n"
     faces = opened(tmp_path, pictures("0.png", "1.png", "2.png") | {"labels.csv": table})
     assert faces.identities == ("7", "7", "70")
 
 
-def test_two_people_for_one_picture_are_told(tmp_path):
+def test_conflicting_identities_for_one_image_are_reported(tmp_path):
     table = "file,identity\n0.png,Ann\n0.png,ANN\n0.png,Bo\n"
     faces = opened(tmp_path, pictures("0.png") | {"labels.csv": table})
     assert faces.identities == ("Bo",)

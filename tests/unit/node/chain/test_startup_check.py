@@ -96,7 +96,7 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
     "row of block 0 lost": (drop(Table.ACTIVE, row(0)), "height 0 .* instead of block 0"),
     "row of block 0 names another": (put(Table.ACTIVE, row(0), block(1)), "height 0 .* instead of block 0"),
     "row in the middle lost": (drop(Table.ACTIVE, row(4)), "height 4 .* instead of the block's hash"),
-    "last row lost": (drop(Table.ACTIVE, row(8)), "meta 'tip' is damaged"),
+    "last row lost": (drop(Table.ACTIVE, row(8)), "the store's entry 'tip' is damaged"),
     "row too many": (put(Table.ACTIVE, row(9), block(8)), "height 9 .* instead of a child of block"),
     "row names a side block": (put(Table.ACTIVE, row(5), side), "height 6 .* instead of a child of block"),
     "row names nothing": (put(Table.ACTIVE, row(5), name(b"")), "height 5 .* instead of the block's hash"),
@@ -130,13 +130,19 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
         "instead of a signed header with this hash",
     ),
     "side header with unknown flags": (flip(Table.HEADERS, side, -1), "and flags 06"),
-    "tip lost": (drop(Table.META, name(TIP_KEY)), "meta 'tip' is damaged: found nothing"),
-    "tip of before": (put(Table.META, name(TIP_KEY), block(7)), "meta 'tip' is damaged"),
-    "network id lost": (drop(Table.META, name(NETWORK_KEY)), "meta 'network' is damaged: found nothing"),
-    "genesis lost": (drop(Table.META, name(GENESIS_KEY)), "meta 'genesis' is damaged: (?!found)"),
+    "tip lost": (drop(Table.META, name(TIP_KEY)), "the store's entry 'tip' is damaged: found nothing"),
+    "tip of before": (put(Table.META, name(TIP_KEY), block(7)), "the store's entry 'tip' is damaged"),
+    "network id lost": (
+        drop(Table.META, name(NETWORK_KEY)),
+        "the store's entry 'network' is damaged: found nothing",
+    ),
+    "genesis lost": (
+        drop(Table.META, name(GENESIS_KEY)),
+        "the store's entry 'genesis' is damaged: (?!found)",
+    ),
     "genesis of another network": (
         put(Table.META, name(GENESIS_KEY), lambda _: make_genesis(name="other").encode()),
-        "meta 'genesis' .* instead of network",
+        "the store's entry 'genesis' .* instead of network",
     ),
     "checkpoint too short": (
         put(Table.META, name(CHECKPOINT_KEY), name(b"\x01")),
@@ -160,7 +166,7 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
     ),
     "base above the tip": (
         put(Table.META, name(BASE_KEY), row(9)),
-        "meta 'base' .* instead of a height up to 8",
+        "the store's entry 'base' .* instead of a height up to 8",
     ),
     "base below undo data": (
         put(Table.META, name(BASE_KEY), row(3)),

@@ -178,7 +178,7 @@ def test_rows_that_are_cut_into_other_chunks_are_found(
 @pytest.mark.parametrize("key", [NETWORK_KEY, GENESIS_KEY, TIP_KEY, CHECKPOINT_KEY, b"unknown"])
 def test_every_key_of_meta_counts(tmp_path: Path, stored: StoredChain, key: bytes) -> None:
     change(tmp_path, lambda writer: writer.put(Table.META, key, height_key(99)))
-    with pytest.raises(StoreDamage, match="meta"):
+    with pytest.raises(StoreDamage, match="the store's entry"):
         check(tmp_path, Level.BODIES)
 
 

@@ -69,14 +69,14 @@ def test_a_node_makes_its_secret_once() -> None:
     assert first.book.secret == again.book.secret == b"\x01" * 32
 
 
-def test_anchors_are_there_for_one_start_after_a_stop_in_order() -> None:
+def test_saved_anchors_are_loaded_only_once() -> None:
     store = MemoryStore.open()
     save(store, filled(store), ANCHORS)
     assert load(store).anchors == ANCHORS
     assert load(store).anchors == (), "a node that was killed since has none"
 
 
-def test_a_save_in_between_leaves_no_anchors() -> None:
+def test_save_without_anchors_clears_the_stored_ones() -> None:
     store = MemoryStore.open()
     memory = filled(store)
     save(store, memory, ANCHORS)
@@ -84,7 +84,7 @@ def test_a_save_in_between_leaves_no_anchors() -> None:
     assert load(store).anchors == ()
 
 
-def test_a_store_that_takes_nothing_does_not_keep_a_node_from_starting(
+def test_peers_load_from_a_full_store(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     store = MemoryStore.open()
@@ -99,7 +99,7 @@ def test_a_store_that_takes_nothing_does_not_keep_a_node_from_starting(
     assert isinstance(memory.trouble, StoreFull)  # the node tells its operator
 
 
-def test_what_is_no_longer_known_leaves_the_store() -> None:
+def test_save_deletes_forgotten_addresses_and_ended_bans() -> None:
     store = MemoryStore.open()
     memory = filled(store)
     save(store, memory)
@@ -111,7 +111,7 @@ def test_what_is_no_longer_known_leaves_the_store() -> None:
     assert loaded.bans.active(NOW_MS) == {}
 
 
-def test_rows_that_cannot_be_read_are_passed_over() -> None:
+def test_damaged_rows_are_skipped() -> None:
     store = MemoryStore.open()
     memory = filled(store)
     save(store, memory, ANCHORS)
@@ -132,12 +132,12 @@ def test_rows_that_cannot_be_read_are_passed_over() -> None:
     assert load(store).book.secret == SECRET
 
 
-def test_a_picture_is_not_touched_by_later_changes() -> None:
+def test_snapshot_is_unaffected_by_later_changes() -> None:
     store = MemoryStore.open()
     memory = filled(store)
-    picture = take_peer_snapshot(memory.book, memory.bans, NOW_MS)
+    snapshot = take_peer_snapshot(memory.book, memory.bans, NOW_MS)
     memory.bans.unban(KEY)
-    save_peer_snapshot(store, picture)
+    save_peer_snapshot(store, snapshot)
     assert set(load(store).bans.active(NOW_MS)) == {KEY, NET}
 
 

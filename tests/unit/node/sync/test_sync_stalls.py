@@ -123,7 +123,7 @@ def test_a_peer_that_drips_a_chunk_before_every_deadline_is_dropped_in_bounded_t
     assert download.dropped == [1]
 
 
-def test_who_owes_the_lowest_body_while_the_window_is_full_holds_up_nobody(builder: ChainBuilder) -> None:
+def test_peer_that_blocks_the_download_window_does_not_stall_sync(builder: ChainBuilder) -> None:
     blocks = busy(builder, 40)
     limits = SyncLimits(window_blocks=8, in_flight_per_peer=2, window_timeout=2.0)
     download = Download(builder, blocks, limits, peers=2)
@@ -145,7 +145,7 @@ def test_who_owes_the_lowest_body_while_the_window_is_full_holds_up_nobody(build
     assert download.dropped in ([], [owner])
 
 
-def test_a_full_window_of_one_slow_peer_alone_is_nobodys_fault(builder: ChainBuilder) -> None:
+def test_only_peer_is_kept_when_it_is_slow_and_the_window_is_full(builder: ChainBuilder) -> None:
     blocks = busy(builder, 20)
     download = Download(builder, blocks, SyncLimits(window_blocks=2, in_flight_per_peer=2), peers=1)
     while download.chain.tree.tip.height < 20:
@@ -154,7 +154,7 @@ def test_a_full_window_of_one_slow_peer_alone_is_nobodys_fault(builder: ChainBui
     assert download.dropped == []
 
 
-def test_what_a_stalled_peer_owed_is_asked_of_prompt_ones(builder: ChainBuilder) -> None:
+def test_requests_to_a_stalled_peer_move_to_responsive_peers(builder: ChainBuilder) -> None:
     blocks = busy(builder, 30)
     download = Download(builder, blocks, LIMITS, peers=3)
     stalled = {request.block_hash for peer, request in download.owed if peer == 2}
@@ -174,7 +174,7 @@ def test_what_a_stalled_peer_owed_is_asked_of_prompt_ones(builder: ChainBuilder)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
-def test_a_node_catches_up_while_blocks_are_mined_there_and_here(builder: ChainBuilder, seed: int) -> None:
+def test_node_catches_up_while_it_and_its_peer_mine(builder: ChainBuilder, seed: int) -> None:
     blocks = busy(builder, 60)
     net = Gossip(builder.genesis, 3, seed=seed, chains=[blocks] * 2)
     net.connect(0, 1)
@@ -217,7 +217,7 @@ def test_bodies_that_were_flushed_before_a_crash_are_not_fetched_again(builder: 
     assert asked == {block.hash for block in [*blocks[:4], *blocks[8:]]}
 
 
-def test_bodies_that_are_under_way_are_passed_over_once_for_all_peers(
+def test_scheduler_scans_requested_bodies_once_for_all_peers(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     blocks = busy(builder, 24)
