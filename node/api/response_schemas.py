@@ -243,12 +243,14 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             grants=some(record(role=TEXT, key=HEX)),
         ),
         "get_account": record(
+            "quota",
             key=HEX,
             name=maybe(TEXT),
             roles=some(TEXT),
             at_height=NUMBER,
             next_sequence=NUMBER,
             next_sequence_with_mempool=NUMBER,
+            quota=maybe(record(left_bytes=NUMBER, blocks_to_reset=NUMBER)),
             entries=some(_ROLE),
         ),
         "get_account_statements": record(

@@ -6,7 +6,7 @@
 The files, the server and the figures stay in the given folder, so that each step can be repeated alone. 500,000 files
 need 7 GB. Each command runs on a terminal, is killed after a tenth of the files, and is started again. Its figures
 cover both runs. `growth` compares them with those of the smallest size. Memory is the largest `RssAnon` of any one process,
-read five times a second. `silent_seconds` is the longest time in which the terminal showed nothing new.
+read twice a second. `silent_seconds` is the longest time in which the terminal showed nothing new.
 """
 
 import argparse
@@ -28,10 +28,10 @@ from lab_server import environment_for, processor_seconds, single_server, write_
 from facechain.cli.testnet.process import facechain_command
 
 SIDE_PIXELS = 32
-POLL_SECONDS = 0.2
+POLL_SECONDS = 0.5
 KILLED_IN = {"submit": "images", "fetch": "fetch", "verify": "audit"}
 """The title of the progress bar during which each step is killed."""
-BAR = re.compile(r"([a-z]+) ([\d,]+) of ([\d,]+) ")
+BAR = re.compile(r"(read|images|fetch|audit) (\d+) of (\d+) ")
 
 
 def own_megabytes(pid):
@@ -86,7 +86,7 @@ class Step:
                     return shown
                 shown_at = time.monotonic()
             for title, done, total in BAR.findall(shown.replace(",", "")):
-                if title not in titles and title in {"read", *KILLED_IN.values()}:
+                if title not in titles:
                     titles.add(title)
                     self.bars.append(f"{title} from {done}")
                 if title == killed_in and 10 * int(done) >= int(total):

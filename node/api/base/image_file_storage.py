@@ -43,6 +43,8 @@ from .limits import (
 
 PARALLEL_CHECK_BYTES: Final = 2**14
 """Files of at least this mean size are checked in several threads. For smaller ones, threads contend for the GIL."""
+FILES_PER_LOOK_UP: Final = 32
+"""Few enough that a response which ends early has wasted little."""
 CHECK_SECONDS: Final = 2.0
 """How long the node checks stored files for damage before it tells a client which files it need not upload."""
 CHECK_BURST_BYTES: Final = 1 << 30
@@ -163,8 +165,16 @@ class ImageFileStore:
         Return None if the file is missing or must not be served, for example because the operator has hidden
         it.
         """
-        if digest in self._hidden:
-            return None
+        return None if digest in self._hidden else self._read(digest, size)
+
+    def get_each(self, digests: Sequence[bytes]) -> Iterator[bytes | None]:
+        """Yield what `get` returns for each hash, with one look at the chain for many files."""
+        for start in range(0, len(digests), FILES_PER_LOOK_UP):
+            some = digests[start : start + FILES_PER_LOOK_UP]
+            hidden = self._hidden.among(some)
+            yield from (None if digest in hidden else self._read(digest, -1) for digest in some)
+
+    def _read(self, digest: bytes, size: int) -> bytes | None:
         data = self.files.get(digest, size=size)
         return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
 

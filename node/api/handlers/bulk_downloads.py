@@ -30,8 +30,8 @@ async def post_download_objects(request: web.Request) -> web.Response:
 
 def _read_files(objects: ImageFileStore | None, digests: Sequence[bytes]) -> Iterator[bytes]:
     size_bytes, deadline = 0, time.monotonic() + RESPONSE_SECONDS
-    for digest in digests:
-        data = b"" if objects is None else objects.get(digest) or b""
+    for found in [None] * len(digests) if objects is None else objects.get_each(digests):
+        data = found or b""
         yield data
         size_bytes += len(data)
         if size_bytes >= RESPONSE_BYTES or time.monotonic() > deadline:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -264,7 +264,8 @@ async def _fill(
                 await _confirm_gone(client, gone[stem], keeper)
                 await in_thread(files.remove, gone[stem])
         saved = await _save_proof(folder / PROOF_FILE, batch, client)
-        obstacles = await gather_images(client, wanted, files)
+        with closing(files):
+            obstacles = await gather_images(client, wanted, files)
         await in_thread(files.sync)
         rows = await in_thread(lambda: list(read_metadata(folder)))
         texts = await in_thread(
@@ -299,7 +300,8 @@ async def _fill_tree(
         await _confirm_gone(client, gone[stem], keeper)
         await in_thread(files.remove, gone[stem])
     saved = await _save_proof(folder / OWN_PROOF, batch, client)
-    obstacles = await gather_images(client, wanted, files)
+    with closing(files):
+        obstacles = await gather_images(client, wanted, files)
     unwanted = (image for image in rest if image.stem not in files.earlier)
     others = await tree.finish(
         client,

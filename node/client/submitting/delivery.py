@@ -38,6 +38,7 @@ from .batch_splitting_and_receipts import (
 )
 from .batch_titles import TitleFixedError, author_name, check_registered_title
 from .batch_upload import BatchUpload
+from .daily_quota import quota_warnings
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
 from .pending_erasures import PendingErasures
@@ -114,6 +115,7 @@ class BatchDelivery:
         with_objects: bool | None = None,
         on_progress: Progress = lambda *_: None,
         lineage: Sequence[bytes] = (),
+        on_warning: Callable[[str], object] = lambda _: None,
     ) -> None:
         """Prepare to send `group`, a batch that is stored in the outbox.
 
@@ -123,6 +125,7 @@ class BatchDelivery:
         batch's author is among them, the first of them signs, and statements by any of them are reused.
         """
         self._lineage = lineage
+        self._on_warning = on_warning
         self._with_objects = with_objects
         self._client = client.persistent_for(timeout_seconds)
         self._outbox = outbox
@@ -161,6 +164,7 @@ class BatchDelivery:
             self._warnings.append(OLD_NODE_PUBLISHES)
         await self._find_predecessor()
         await self._check_title()
+        await self._warn_of_quota()
         is_finished = False
         try:
             await self._submit_all()
@@ -247,6 +251,12 @@ class BatchDelivery:
         if not is_signed:
             await in_thread(self._group.keep_draft, draft)
             self.draft = draft
+
+    async def _warn_of_quota(self) -> None:
+        if self.draft.path and not self._was_complete:  # a marking client's images just wait for the next day
+            author, params = self._keys[0], self.genesis.params
+            for warning in await quota_warnings(self._client, author, self.draft, self.parts, params):
+                self._on_warning(warning)
 
     async def _check_title(self) -> None:
         """Refuse a title before its stage is published, if an earlier registration without it would be reused."""

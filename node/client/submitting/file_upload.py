@@ -24,6 +24,7 @@ from ....media.dataset.attachments import RecordedFile
 from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
+from ..base.low_level_client import LOOK_UPS_PER_REQUEST
 from ..base.node_requests import NodeRefused, NotANode
 from ..base.retries import is_line_failure
 from .pieces import fitting_count, send_in_pieces
@@ -95,7 +96,7 @@ async def send_objects(
         if (
             missing
             and is_repeat
-            and (removed := await removed_files(client, filter(missing.__contains__, unique)))
+            and (removed := await removed_files(client, filter(missing.__contains__, unique), on_progress))
         ):
             missing, erased = missing - removed, erased | removed
             unique = [digest for digest in unique if digest not in removed]
@@ -154,21 +155,28 @@ def _file_reader(
     return hashes, read
 
 
-async def removed_files(client: NodeApi, digests: Iterable[bytes]) -> frozenset[bytes]:
+async def removed_files(
+    client: NodeApi, digests: Iterable[bytes], on_progress: Progress = lambda *_: None
+) -> frozenset[bytes]:
     """Return those of the files that were erased or withdrawn on the chain, and so must not be sent to a node."""
-    return frozenset(await _removals(client, digests))
+    return frozenset(await _removals(client, digests, on_progress))
 
 
-async def _removals(client: NodeApi, digests: Iterable[bytes]) -> dict[bytes, FileState]:
-    """The node answers fastest if the hashes are in the order of their records."""
-    try:
-        found = await client.find(list(digests))
-    except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
-        if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
-            raise
-        return {}
-    removed = (FileState.ERASED, FileState.WITHDRAWN)
-    return {item.hash: state for item in found for state in removed if item.file_state == state}
+async def _removals(
+    client: NodeApi, digests: Iterable[bytes], on_progress: Progress = lambda *_: None
+) -> dict[bytes, FileState]:
+    """The node answers fastest if the hashes are in the order of their records. Only one answer is held at a time."""
+    asked, states, removed = list(digests), (FileState.ERASED, FileState.WITHDRAWN), dict[bytes, FileState]()
+    for start in range(0, len(asked), LOOK_UPS_PER_REQUEST):
+        try:
+            found = await client.find(asked[start : start + LOOK_UPS_PER_REQUEST])
+        except (NotFoundError, RefusedError) as error:  # release 0.1.0 has no bulk lookup
+            if isinstance(error, NodeRefused) and error.retry_after_seconds is not None:
+                raise
+            break
+        removed |= {item.hash: state for item in found for state in states if item.file_state == state}
+        on_progress("compare", start + len(found), len(asked))
+    return removed
 
 
 async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadState | None:

@@ -176,6 +176,7 @@ class Submitter:
             with_objects=upload,
             on_progress=self.on_progress,
             lineage=self.lineage,
+            on_warning=self.on_warning,
         )
 
     async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:
