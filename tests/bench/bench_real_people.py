@@ -1,6 +1,6 @@
 """Checks portraits of each variety for the real people of FairFace from whom their generator learned.
 
-This is `facechain privacy-report SET --data REAL --recognizer FILE` for three sets, with the real faces embedded once.
+This is `facechain privacy-report SET --data REAL --recognizer FILE` for each set, with the real faces embedded once.
 WORK gets links to the photographs that training chooses, the sets and the sheets. Each report is one line of JSON.
 
 Run: make bench BENCH=real_people ARGS="WORK --fairface FAIRFACE --recognizer mobilefacenet.onnx --detector yunet.onnx"
@@ -22,7 +22,7 @@ from facechain.gan.portrait_training.measurements import measure_faces
 from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
 from facechain.media.anonymization import open_detector
 
-VARIETIES = ("low", "normal", "high")
+VARIETIES = ("studio", "low", "normal", "high")
 
 
 def link_chosen_photographs(fairface, detector, out):
@@ -51,11 +51,12 @@ def main():
     parser.add_argument(
         "--count", type=int, default=2_000, help="portraits of each variety, 4 of each person"
     )
+    parser.add_argument("--variety", nargs="+", choices=VARIETIES, default=VARIETIES)
     options = parser.parse_args()
     data, real = options.work / "real", None
     if not data.exists():
         link_chosen_photographs(options.fairface, options.detector, data)
-    for variety in VARIETIES:
+    for variety in options.variety:
         images, sheet = options.work / variety, options.work / f"{variety}.png"
         command = f"generate --generator portraits --seed real-people --per-person 4 --variety {variety}"
         if not images.exists() and run(
