@@ -4,7 +4,7 @@
     make bench BENCH=large_folder ARGS="/tmp/facechain-large 500000 --steps fetch verify"
 
 The files, the server and the figures stay in the given folder, so that each step can be repeated alone. 500,000 files
-need 7 GB. Each command runs on a terminal, is killed after a tenth of the files, and is started again. Its figures
+need 7 GB. Each command runs on a terminal, is killed part of the way through, and is started again. Its figures
 cover both runs. `growth` compares them with those of the smallest size. Memory is the largest `RssAnon` of any one process,
 read twice a second. `silent_seconds` is the longest time in which the terminal showed nothing new.
 """
@@ -31,6 +31,7 @@ SIDE_PIXELS = 32
 POLL_SECONDS = 0.5
 KILLED_IN = {"submit": "images", "fetch": "fetch", "verify": "audit"}
 """The title of the progress bar during which each step is killed."""
+KILLED_AT = {"images": 0.7, "fetch": 0.1, "audit": 0.1}
 BAR = re.compile(r"(read|images|fetch|audit) (\d+) of (\d+) ")
 
 
@@ -89,7 +90,7 @@ class Step:
                 if title not in titles:
                     titles.add(title)
                     self.bars.append(f"{title} from {done}")
-                if title == killed_in and 10 * int(done) >= int(total):
+                if title == killed_in and int(done) >= KILLED_AT[title] * int(total):
                     self.figures["cpu_seconds"] += sum(processor_seconds(item.pid) for item in workers)
                     process.kill()
                     assert not psutil.wait_procs(workers, timeout=30)[1], (

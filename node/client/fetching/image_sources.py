@@ -27,8 +27,9 @@ if TYPE_CHECKING:
     from .image_files import ImageFiles
 
 IMAGES_PER_STEP: Final = 64
-"""The images of one request or one call in a thread. A stop waits for the steps that have begun."""
+"""The images of one call in a thread. A stop waits for the steps that have begun."""
 FIRST_REQUEST_IMAGES: Final = 12
+REQUEST_IMAGES_MAX: Final = 256
 GENERATED_PER_STEP: Final = 16
 """The portraits that a core generates, encodes and saves in one step."""
 STEPS_AT_ONCE: Final = 4
@@ -61,7 +62,7 @@ async def gather_images(
 
 async def _download_held(client: NodeApi, files: ImageFiles, images: Sequence[BatchMember]) -> None:
     """Download in bulk. Requests are short on a slow line, so that a stopped run has saved nearly all that arrived."""
-    size, remaining = RequestSize(FIRST_REQUEST_IMAGES, least=1, most=IMAGES_PER_STEP), iter(images)
+    size, remaining = RequestSize(FIRST_REQUEST_IMAGES, least=1, most=REQUEST_IMAGES_MAX), iter(images)
 
     async def download(step: Sequence[BatchMember]) -> None:
         with size.measuring(len(step)):
