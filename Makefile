@@ -40,6 +40,9 @@ MODULES ?= $(addprefix consensus/,validation.py proof_of_work.py base/merkle.py 
 BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
 # A file's tests share their fixtures in one worker. Files run in the order that tests/conftest.py gives them.
 BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
+README_STORY := tests/functional/test_tutorials.py::test_readme
+LEFT_OUT := Left out: training and all else that needs PyTorch, slow unit tests, the other tests with nodes, \
+  simulations, attacks, fuzzing, the browser, and the data of earlier releases. make test runs them.
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
   || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
@@ -54,10 +57,10 @@ endif
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
 
-demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine (at most 2 minutes)
+demo: $(VENV)/.generate ## a network of four nodes, a producer and an audit on this machine
 	@$(BIN)/facechain demo $(ARGS)
 
-test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
+test: $(VENV)/.dev ## all tests, on all cores
 	@marks='not gpu'; \
 	if ! command -v chromium chromium-browser google-chrome >/dev/null; then \
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
@@ -85,9 +88,10 @@ test: $(VENV)/.dev ## all tests, on all cores (15 to 20 minutes on two)
 	fi; \
 	$(BIN)/pytest -n $(WORKERS) $(BY_FILE) -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
 
-test-fast: $(VENV)/.test ## most unit tests; installs no torch and starts no browser or node (2 to 3 minutes on two cores)
-	@$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
-	  tests/unit --ignore=tests/unit/gan $(ARGS)
+test-fast: $(VENV)/.test ## the README's story on real nodes, and most unit tests; needs no PyTorch and no root
+	@trap 'echo "$(LEFT_OUT)"' EXIT; \
+	$(BIN)/pytest -q -r fE -n logical $(BY_FILE) -p support.fast_suite -m 'not slow and not gpu' --durations=10 --durations-min=1 \
+	  $(README_STORY) tests/unit --ignore=tests/unit/gan $(ARGS)
 
 docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the build
 	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs

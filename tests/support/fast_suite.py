@@ -1,7 +1,7 @@
 """The pytest plugin behind `make test-fast`.
 
 A test or test module is stopped and skipped at the moment when it imports a heavy package or starts a process, so
-nobody has to keep a list of those.
+nobody has to keep a list of those. Only a functional test may start processes, and the Makefile names one: the README's story.
 """
 
 import os
@@ -17,6 +17,7 @@ QUICK_PROGRAMS = frozenset({"git", "ldconfig"})
 """The version of a checkout comes from git, and `ctypes` finds libraries with ldconfig."""
 
 _reasons: list[str] = []
+_running: list[str] = []
 
 
 def _skip(reason: str) -> NoReturn:
@@ -27,6 +28,8 @@ def _skip(reason: str) -> NoReturn:
 def _audit(event: str, arguments: tuple[Any, ...]) -> None:
     if event == "import" and (package := arguments[0].partition(".")[0]) in HEAVY_PACKAGES:
         _skip(f"imports {package}")
+    if _running and _running[0].startswith("tests/functional/"):
+        return
     if event == "subprocess.Popen" and os.fsdecode(arguments[0]).rpartition("/")[2] not in QUICK_PROGRAMS:
         _skip("starts a process")
     if event in {"os.fork", "os.forkpty"}:
@@ -49,5 +52,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     return report
 
 
-def pytest_runtest_logstart() -> None:
+def pytest_runtest_logstart(nodeid: str) -> None:
+    _running[:] = [nodeid]
     _reasons.clear()

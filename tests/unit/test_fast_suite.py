@@ -1,4 +1,4 @@
-"""`make test-fast` imports no heavy package and starts no process, and still has most of the unit tests."""
+"""`make test-fast` imports no heavy package, and still has the README's story and most of the unit tests."""
 
 import os
 import re
@@ -44,8 +44,11 @@ def test_heavy_tests_are_skipped_and_failures_are_not(tmp_path: Path) -> None:
     assert "1 failed, 1 passed, 5 skipped" in run_fast(cwd=tmp_path)
 
 
-def test_no_shared_module_drags_torch_into_the_unit_tests() -> None:
-    output = run_fast("--collect-only", "tests/unit", "--ignore=tests/unit/gan", "-m", "not slow", cwd=ROOT)
+def test_no_shared_module_drags_torch_into_the_fast_suite() -> None:
+    (story,) = re.findall(r"^README_STORY := (.*)$", (ROOT / "Makefile").read_text("utf-8"), re.MULTILINE)
+    chosen = (story, "tests/unit", "--ignore=tests/unit/gan", "-m", "not slow")
+    output = run_fast("--collect-only", *chosen, cwd=ROOT)
+    assert story in output.splitlines()
     collected = re.search(r"^(\d+)/\d+ tests collected \(\d+ deselected\) in", output, re.MULTILINE)
     assert collected, output[-2_000:]
     assert int(collected[1]) >= 4_500
