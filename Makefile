@@ -66,6 +66,7 @@ test: $(VENV)/.dev ## all tests, on all cores
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
 	  marks="$$marks and not browser"; \
 	fi; \
+	command -v tinyproxy >/dev/null || echo 'make test: no tinyproxy found, so the tests through a proxy are skipped (install: apt-get install tinyproxy-bin)' >&2; \
 	if ! command -v weed >/dev/null; then \
 	  echo 'make test: no SeaweedFS found, so the tests against an S3 server are left out (install: micromamba install -c conda-forge seaweedfs)' >&2; \
 	  marks="$$marks and not s3"; \

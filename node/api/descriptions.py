@@ -100,7 +100,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "with the receipt as it is then.",
     "put_object": "The file must have that SHA-256, be an image that can be registered, and belong to a public batch "
     "that is on the chain or in this node's mempool. For a private batch, a node accepts only encrypted files. The "
-    "settings `max_image_mib` and `uploaded_images_mib` limit one file and all uploads together.",
+    "settings `max_image_mib` and `uploaded_images_mib` limit one file and all uploads together. With `offset` and `size`, "
+    "the body is the next piece of the file, and `received_bytes` says where to continue. An empty body only asks for that.",
     "get_batch_zip": "`id` is that of any part or of the group. The zip has no withdrawn, erased or hidden image. It is "
     "written while it is sent, so it has no length and cannot be resumed. If that fails, the node drops the connection "
     "before the zip's directory. The node regenerates the portraits that it lacks, and answers 403 `too-many-portraits` "
@@ -304,7 +305,7 @@ published, none is left to choose, or the operator has turned the route off. |
 | 404 | `peer-not-found`, `ban-not-found`, `block-not-found`, `statement-not-found`, `manifest-not-found`, \
 `evidence-unavailable`, `no-such-path` | This node does not have what was asked for. |
 | 405 | `method-not-allowed` | The path exists, but not with this method. |
-| 408 | `request-timeout` | The body did not arrive within 30 seconds. |
+| 408 | `request-timeout` | The body stalled for 30 seconds, or arrived too slowly. |
 | 409 | `registered`, `records-not-committed` | There is no proof of absence, because the image is registered or the \
 network runs protocol version 1. |
 | 409 | `proof-version` | The network has no proof files of the requested version. |

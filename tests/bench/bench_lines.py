@@ -10,7 +10,6 @@ once a minute, and curl is not run on it. The benchmark mostly waits. The last l
 
 import argparse
 import json
-import random
 import sys
 import tempfile
 import threading
@@ -18,10 +17,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from PIL import Image
-
 from bench.lab_server import single_server, timed
 from facechain.cli.testnet.process import facechain_command
+from support.noise import noise
 from support.slow_line import SlowLine
 
 GOOD_LINE = {"bytes_per_second": 2_500_000, "round_trip_seconds": 0.1}
@@ -61,12 +59,8 @@ def write_images(kind, folder, node, lab):
     if kind == "portraits":
         produce = ("produce", "--generator", "portraits", "--count", "2000", "--seed", "lines", "--no-submit")
         timed(facechain_command(*produce, "--out", str(folder), "--data-dir", str(lab)), node)
-        return
-    count, side = NOISE[kind]
-    folder.mkdir()
-    for number in range(count):
-        pixels = random.Random(number).randbytes(3 * side * side)
-        Image.frombytes("RGB", (side, side), pixels).save(folder / f"{number}.png", compress_level=0)
+    else:
+        noise(*NOISE[kind], folder)
 
 
 def over_line(node, settings, command):

@@ -8,7 +8,7 @@ import ssl
 from typing import Final
 
 from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
-from .errors import UnreachableError
+from .errors import ClientError, UnreachableError
 
 START_THE_NODE: Final = "start the node or check the address"
 CHECK_THE_LINE: Final = "check your network connection"
@@ -39,8 +39,11 @@ class NoRoute(OSError):
         self.advice: str = getattr(by_proxy, "advice", "check the host and the port in HTTPS_PROXY")
 
 
-def unreachable(api: str, error: Exception) -> UnreachableError:
-    """Return the error for a user, given that of a socket or of the HTTP parser."""
+def unreachable(api: str, error: Exception, *, was_reached: bool) -> UnreachableError:
+    """Return the error for a user, given that of a socket or of the HTTP parser.
+
+    Unless the node `was_reached` before, a wrong address is likelier than a bad line.
+    """
     reason = _reason(error)
     message = f"could not reach the node at {api}: {reason}"
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -54,27 +57,25 @@ def unreachable(api: str, error: Exception) -> UnreachableError:
             f"{LOWEST_BYTES_PER_SECOND // 1024} KiB a second"
         )
         advice = CHECK_THE_LINE
-    elif _is_broken(error):
+    elif was_reached and not is_refused(error):
         message, advice = f"the connection to the node at {api} broke: {reason}", CHECK_THE_LINE
     else:
         message, advice = message + _proxy_note(api), START_THE_NODE
     return UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
 
 
-def has_local_remedy(error: Exception) -> bool:
+def has_local_remedy(error: ClientError) -> bool:
     """Return whether an error's advice is about the line, the proxy or a certificate, and so must not be replaced."""
-    cause = error.__cause__
-    return isinstance(cause, ssl.SSLCertVerificationError | NoRoute | Stalled) or _is_broken(cause)
+    return error.advice == CHECK_THE_LINE or isinstance(
+        error.__cause__, ssl.SSLCertVerificationError | NoRoute
+    )
 
 
 def is_dropped(error: Exception) -> bool:
     """Return whether a connection was made and then broke, so that the same request may well succeed."""
-    return _is_broken(error.__cause__)
-
-
-def _is_broken(cause: BaseException | None) -> bool:
     from h11 import ProtocolError
 
+    cause = error.__cause__
     is_broken = isinstance(cause, ProtocolError | ConnectionError | ssl.SSLEOFError)
     return is_broken and not isinstance(cause, ConnectionRefusedError)
 

@@ -245,7 +245,7 @@ class NodeSession:
         with self._connection_errors():
             try:
                 async with limit, send(more=download.range_headers(), stall_seconds=stall_seconds) as answer:
-                    self._line.has_answered, self._line.is_interrupted = True, False
+                    self._line.on_answer()
                     await self._check(answer, request)
                     download.on_response(answer.status, answer.headers)
                     return await _read(request, answer, download.content, stall_seconds)
@@ -314,7 +314,7 @@ class NodeSession:
         try:
             yield
         except (ProtocolError, OSError) as error:
-            raise unreachable(self.api, error) from error
+            raise unreachable(self.api, error, was_reached=self._line.was_reached) from error
 
 
 async def _read(url: str, answer: HttpResponse, content: bytearray, stall_seconds: float | None) -> bytes:

@@ -26,10 +26,14 @@ TARGET_SECONDS: Final = 5.0
 class LineState:
     """What the requests of one session have learned about the line."""
 
+    was_reached = False
     has_answered = False
     """Whether the node has answered since a request last gave up."""
     is_interrupted = False
     """Whether a connection has broken since the last answer."""
+
+    def on_answer(self) -> None:
+        self.was_reached, self.has_answered, self.is_interrupted = True, True, False
 
 
 class Retries:

@@ -1,0 +1,168 @@
+"""Commands reach a node behind the shipped nginx through a real tinyproxy, and explain each way of failing."""
+
+import platform
+import shutil
+import socket
+import ssl
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+import truststore
+
+from facechain.media.system.authorities import client_context
+from facechain.node.client.base import links, node_requests
+from facechain.node.client.base.proxy_tunnel import proxy_for
+from support.commands import failure, output
+from support.deadline import wait_until
+from support.nginx import CONFIG, needs_nginx, nginx_command
+from support.noise import contents, noise
+from support.ports import free_ports
+from support.slow_line import SlowLine
+from support.submitting import submit
+
+needs_tinyproxy = pytest.mark.skipif(
+    shutil.which("tinyproxy") is None, reason="needs tinyproxy (apt-get install tinyproxy-bin)"
+)
+PAGE = f"/statement/{'a' * 64}?network={'b' * 64}"
+
+
+@pytest.fixture(autouse=True)
+def no_variables(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    for name in ("https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"):
+        monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture
+def start():
+    def is_listening(port):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    def started(command, port):
+        stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
+        wait_until(lambda: is_listening(port), seconds=20, what=f"{command[0]} listens")
+        return port
+
+    with ExitStack() as stack:
+        yield started
+
+
+@pytest.fixture
+def secure(keeper, start, tmp_path, monkeypatch):
+    """The address of a node behind nginx, whose certificate is trusted."""
+    (port,) = free_ports(1)
+    site = CONFIG.replace(":7441", f":{keeper.server.port}").replace("listen 443", f"listen 127.0.0.1:{port}")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "fullchain.pem"))
+    return f"https://127.0.0.1:{start(nginx_command(tmp_path, site, 'IP:127.0.0.1'), port)}"
+
+
+@pytest.fixture
+def proxy(start, monkeypatch):
+    """Starts a proxy with further settings, and returns its port. Loopback stands in for a remote host."""
+    monkeypatch.setattr(links, "is_local_link", lambda _: False)
+
+    def started(settings=""):
+        (port,) = free_ports(1)
+        Path("proxy.conf").write_text(
+            f"Port {port}\nListen 127.0.0.1\nTimeout 60\nBasicAuth ann s3cret.x\n{settings}\n"
+        )
+        return start(["tinyproxy", "-d", "-c", "proxy.conf"], port)
+
+    return started
+
+
+@needs_nginx
+@needs_tinyproxy
+def test_submit_and_fetch_go_through_the_proxy_despite_drops(secure, proxy, monkeypatch, capsys):
+    monkeypatch.setattr(node_requests, "DROP_DELAYS_SECONDS", (0.0,) * 8)
+    with SlowLine(proxy(), mean_bytes_between_drops=600_000) as line:
+        monkeypatch.setenv("HTTPS_PROXY", f"http://ann:s3cret%2Ex@127.0.0.1:{line.port}")
+        receipt = output(capsys, *submit(folder := noise(1, 800), "--api", secure, "--wait", "1"))
+        output(capsys, "fetch", receipt["link"], "--out", "copy")
+    assert contents(Path("copy/images")) == contents(folder)
+    assert min(line.up.carried_bytes, line.down.carried_bytes) > 3 * 800 * 800
+
+
+@needs_nginx
+@needs_tinyproxy
+def test_client_connects_directly_if_the_proxy_refuses(secure, proxy, monkeypatch, capsys):
+    with SlowLine(proxy("ConnectPort 443")) as line:
+        monkeypatch.setenv("https_proxy", f"ann:s3cret.x@127.0.0.1:{line.port}")
+        assert output(capsys, *submit(noise(2, 8), "--api", secure))["objects"] == {"sent": 2}
+    assert line.connections == 1
+
+
+@needs_tinyproxy
+@pytest.mark.parametrize(
+    "value,settings,expected",
+    [
+        ("http://{proxy}", "", "demands a valid user name"),
+        ("http://ann:s3cret@{proxy}", "", "demands a valid user name"),
+        ("http://ann:s3cret.x@{proxy}", "ConnectPort 443", "ask the proxy's administrator"),
+        ("http://ann:s3cret.x@{proxy}", "", "it could not connect to the node"),
+        ("http://ann:s3cret.x@{closed}", "", "check the host and the port in HTTPS_PROXY"),
+        ("http://ann:s3cret/x@{proxy}", "", "percent-encoded"),
+        ("socks5://ann:s3cret@{proxy}", "", "not the URL of an HTTP proxy"),
+    ],
+)
+@pytest.mark.usefixtures("keeper")
+def test_proxy_failure_has_its_cause_and_no_password(
+    proxy, silent, monkeypatch, capsys, *, value, settings, expected
+):
+    closed = silent.removeprefix("http://")
+    monkeypatch.setenv("HTTPS_PROXY", value.format(proxy=f"127.0.0.1:{proxy(settings)}", closed=closed))
+    code, text = failure(capsys, "fetch", f"https://{closed}{PAGE}")
+    assert (code, expected in text, "s3cret" in text, "ann:" in text) == (4, True, False, False), text
+
+
+@needs_nginx
+@pytest.mark.parametrize("system", ["Linux", "Darwin"])
+@pytest.mark.parametrize("command", ["fetch", "audit"])
+def test_unknown_authority_is_refused_and_the_next_step_names_the_variable(
+    secure, monkeypatch, capsys, system, command
+):
+    monkeypatch.delenv("SSL_CERT_FILE")
+    monkeypatch.setattr(platform, "system", lambda: system)
+    code, text = failure(capsys, command, secure + PAGE)
+    assert (code, "is not trusted" in text, "set SSL_CERT_FILE" in text) == (4, True, True), text
+
+
+@needs_nginx
+def test_certificate_of_another_host_gets_other_advice(secure, capsys):
+    assert "use the host name" in failure(capsys, "fetch", secure.replace("127.0.0.1", "localhost") + PAGE)[1]
+
+
+@pytest.mark.parametrize("system", ["Darwin", "Windows"])
+def test_system_store_is_asked_unless_the_user_names_authorities(monkeypatch, system):
+    monkeypatch.setattr(platform, "system", lambda: system)
+    context = client_context()
+    assert (type(context), context.verify_mode, context.check_hostname) == (
+        truststore.SSLContext,
+        ssl.CERT_REQUIRED,
+        True,
+    )
+    monkeypatch.setenv("SSL_CERT_FILE", "own.pem")
+    assert type(client_context()) is ssl.SSLContext
+
+
+@pytest.mark.parametrize(
+    "host,exempt,is_proxied",
+    [
+        *((host, "", False) for host in ("localhost", "a.localhost", "127.0.0.2", "::1")),
+        *(
+            ("node.lab.example", names, False)
+            for names in ("*", "x, LAB.example", ".lab.example", "*.example", "node.lab.example:443")
+        ),
+        *(("node.lab.example", names, True) for names in ("", "ab.example", "node.lab.example:8443")),
+        ("192.0.2.7", "192.0.2.0/24", False),
+        ("192.0.2.7", "192.0.2.8", True),
+        ("2001:db8::1", "2001:db8::/32", False),
+    ],
+)
+def test_loopback_and_no_proxy_are_not_proxied(monkeypatch, host, exempt, is_proxied):
+    monkeypatch.setenv("HTTPS_PROXY", "http://proxy.example")
+    monkeypatch.setenv("NO_PROXY", exempt)
+    assert (proxy_for(host, 443) is not None) == is_proxied
