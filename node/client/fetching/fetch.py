@@ -98,7 +98,9 @@ async def fetch_and_remember(
         client, keeper = there.node.persistent(), there.keeper
         try:
             read = read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch
-            found = await read(client, source.batch, trusted=there.trusted, keeper=keeper)
+            found = await read(
+                client, source.batch, trusted=there.trusted, keeper=keeper, on_progress=on_progress
+            )
             # 2. Refuse what is not available.
             _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
             folder = await in_thread(default_folder, found) if folder is None else Path(folder)

@@ -38,6 +38,8 @@ if TYPE_CHECKING:
     from ...base.low_level_client import NodeApi
     from ..trust.trust_store import TrustStore
 
+Progress = Callable[[str, int, int], object]
+
 IMAGES_TRIED: Final = 8
 """Most images of a part that are tried for its proof. A node lists only the oldest registrations of each."""
 SEARCHED_PAGES_MAX: Final = 2_000
@@ -74,6 +76,7 @@ async def read_registered_batch(
     trusted: bytes | None,
     keeper: TrustStore | None = None,
     whole: bool = False,
+    on_progress: Progress = lambda *_: None,
 ) -> RegisteredBatch:
     """Download and verify a batch, given a part's id, the group's id, or the ids of all parts in order.
 
@@ -90,7 +93,7 @@ async def read_registered_batch(
     try:
         if len(ids) > MAX_PARTS or len(set(ids)) != len(ids):
             raise ProofError("parts", expected=f"at most {MAX_PARTS} different ones", got=len(ids))
-        parts = [await _list_part(client, part) for part in ids]
+        parts = await _list_each(client, ids, on_progress)
         evidence, own = await _evidence_at_tip(client, parts, trusted, keeper)
         found = await in_thread(verify_batch, evidence, own)
         if found.result is Result.UNVOUCHED and trusted is not None:
@@ -105,16 +108,25 @@ async def read_registered_batch(
         await in_thread(keeper.remember, found.seen)
     header = found.provenance.header
     if batch == found.id and found.is_version and header.part_index == 0 and len(ids) < header.part_count:
-        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
+        return await read_registered_batch(
+            client, batch, trusted=trusted, keeper=keeper, whole=True, on_progress=on_progress
+        )
     return found
 
 
 async def read_with_other_parts(
-    client: NodeApi, batch: bytes, *, trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi,
+    batch: bytes,
+    *,
+    trusted: bytes | None,
+    keeper: TrustStore | None,
+    on_progress: Progress = lambda *_: None,
 ) -> RegisteredBatch:
     """Read what the page of an id shows: the whole batch, or one part alone if the others are not on the chain."""
     with suppress(NotFoundError):
-        return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper, whole=True)
+        return await read_registered_batch(
+            client, batch, trusted=trusted, keeper=keeper, whole=True, on_progress=on_progress
+        )
     return await read_registered_batch(client, batch, trusted=trusted, keeper=keeper)
 
 
@@ -167,6 +179,15 @@ def _check_requested(found: RegisteredBatch, batch: bytes, *, whole: bool) -> No
         raise ProofError("batch", expected=batch.hex(), got=found.id.hex())
     if whole and len(found.parts) != found.provenance.header.part_count:
         raise ProofError("parts", expected=found.provenance.header.part_count, got=len(found.parts))
+
+
+async def _list_each(client: NodeApi, ids: Sequence[bytes], on_progress: Progress) -> list[_ListedPart]:
+    parts = []
+    for part in ids:
+        parts.append(await _list_part(client, part))
+        if len(ids) > 1:
+            on_progress("parts", len(parts), len(ids))
+    return parts
 
 
 async def _list_part(client: NodeApi, part: bytes) -> _ListedPart:
