@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from typing import TYPE_CHECKING, Final
 
+from ...media.system.command_lines import quote_url
 from ...media.verdict.sentence_formatting import sentence
 from ...node.client.base.links import is_local_link
 from ...node.client.submitting.upload_result import ONLY_LIST_HELD, UploadState
@@ -177,4 +177,4 @@ def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
     if not (receipt.upload.sent or receipt.can_regenerate):
         needs.append("its files are uploaded")
     once = f", once {' and '.join(needs)}" if needs else ""
-    return ["", f"To fetch it{once}:", f"  facechain fetch {shlex.quote(receipt.link)}"]
+    return ["", f"To fetch it{once}:", f"  facechain fetch {quote_url(receipt.link)}"]

@@ -12,6 +12,7 @@ from urllib.parse import quote
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from ...media.system.command_lines import quote_url
 from ..api.base.error_responses import ApiProblem, bad_request
 from ..api.base.parameters import receiving_body
 from ..api.handlers.data_set_handlers import link_to, public_address
@@ -55,11 +56,11 @@ def network_page(request: web.Request) -> str:
 
 def node_url(request: web.Request) -> str:
     """Return this node's address for a command that visitors copy. The page's script corrects it behind a proxy."""
-    return shlex.quote(public_address(request))
+    return quote_url(public_address(request))
 
 
 def link_view(request: web.Request, batch: bytes) -> dict[str, Any]:
-    """Return a batch's link in two pieces, which are safe between a shell's single quotes.
+    """Return a batch's link in two pieces, which are safe between any shell's double quotes.
 
     Without the setting `public_url`, the node's address is a guess, which the page's script corrects behind a proxy.
     """

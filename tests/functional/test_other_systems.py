@@ -16,7 +16,10 @@ from facechain.cli.testnet.process import IMPORT_ROOT
 from support.chain import SUBMITTER
 from support.commands import joined, output
 from support.faces import made_faces, write_folder
+from support.folder_trees import image as image_file
+from support.folder_trees import read_tree, write_tree
 from support.portrait import portrait_file
+from support.portrait_batches import checkpoint, register
 from support.submitting import submit
 
 IMITATION = Path(__file__).parents[1] / "support" / "other_systems"
@@ -92,6 +95,40 @@ def test_windows_marks_reads_detects_audits_and_verifies(keeper, data_dir, tmp_p
         ["verify", image, proof, "--headers", tmp_path / "headers"],
     )
     assert "Łódź Lab" in out
+
+
+def test_windows_fetches_proves_and_generates_portraits(keeper, data_dir, tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    batch = register(keeper, Path("batch"), 2)
+    checkpoint(keeper)
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "recipient"))
+    link = f"{keeper.url}/statement/{batch.group.hex()}?network={keeper.genesis.network_id.hex()}"
+    _, err = run_on(
+        "windows",
+        ["list"],
+        ["fetch", f"'{link}'", "--out", "my faces"],  # as cmd.exe passes on a link from an older node's page
+        ["fetch", "--from", "my faces/batch.fcproof", "--out", "again"],
+        ["verify", "again", "--regenerate", "--exact"],
+        ["generate", "--generator", "portraits", "--count", "1", "--out", "more"],
+        ["doctor"],
+    )
+    assert 'facechain fetch "http' in err
+    assert 'facechain audit "my faces" --regenerate' in err
+
+
+def test_windows_fetches_the_names_that_it_allows_and_lists_the_others(keeper, tmp_path, capsys) -> None:
+    allowed = {"Zoë/猫 & 100%.png": image_file(1), "README.md": b"\r\n\n\x1a", "large": bytes(5 * 2**20)}
+    others = {"why?/1.png": image_file(2), "nul.png": image_file(3), "x" * 250 + "/1.png": image_file(4)}
+    others |= dict.fromkeys(("README.md:stream", "README.md.", "CONOUT$"), b"text")
+    ours, theirs = write_tree(tmp_path / "ours", allowed | others), tmp_path / "theirs"
+    link = output(capsys, *submit(ours, "--publish-folder", "--wait", "1"))["link"]
+    checkpoint(keeper)
+    fetch = ["fetch", link, "--out", theirs]
+    out, _ = run_on("windows", [*fetch, "--json"], fetch, ["verify", theirs], code=1)
+    assert json.JSONDecoder().raw_decode(out)[0]["unsupported_paths"].keys() == others.keys()
+    assert "INCOMPLETE: 1 of 4" in out
+    assert read_tree(theirs) == allowed
+    run_on("windows", ["verify", theirs, "--subset"])
 
 
 def test_windows_anonymises_and_ends_a_review_on_ctrl_c(data_dir, tmp_path) -> None:

@@ -195,6 +195,18 @@ def test_submit_counts_the_images_that_are_gone(publish, keeper, capsys, *, comm
     )
 
 
+def test_submit_counts_a_withdrawal_that_is_mined_while_it_waits(publish, keeper, capsys, monkeypatch):
+    first = publish(faces(1, 2), "One")
+
+    async def mine(_seconds):
+        keeper.seal(1)
+
+    keeper.node.blocks_after_submit = 0
+    output(capsys, *RETRACT, first["link"], "--key", "sam")
+    monkeypatch.setattr("facechain.node.client.submitting.delivery.pause", mine)
+    assert publish(faces(2), "Two", None, "--wait", "1")["withdrawn"] == 1
+
+
 def test_losses_are_computed_again_only_after_a_change(publish, keeper, monkeypatch):
     opened, open_batch = [], shared_images.open_batch
     monkeypatch.setattr(

@@ -1,0 +1,42 @@
+"""`facechain doctor` on a machine without a node."""
+
+import sys
+
+import pytest
+
+from facechain.node.maintenance import doctor_installation
+from facechain.node.settings.config import NodeConfig
+from support.commands import output
+
+
+@pytest.fixture(autouse=True)
+def root(tmp_path, monkeypatch):
+    monkeypatch.setattr(doctor_installation, "SERVICE_DATA_DIR", tmp_path / "service")
+    monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "data"))
+    return tmp_path / "data"
+
+
+def test_doctor_checks_the_installation_and_asks_for_no_network(root, capsys, monkeypatch):
+    found = {item["name"]: item["state"] for item in output(capsys, "doctor")}
+    assert found == dict.fromkeys(("Python", "packages", "ONNX Runtime", "node"), "good")
+    assert not root.exists()
+    monkeypatch.setitem(sys.modules, "PIL.Image", None)
+    (cure,) = filter(None, (item["cure"] for item in output(capsys, "doctor", code=2)))
+    assert cure.endswith("--force-reinstall Pillow")
+
+
+@pytest.mark.parametrize(
+    "folders, is_named, expected",
+    [
+        (["data/keys"], False, False),
+        (["data/fetched", "service"], True, False),
+        (["data/fetched", "data/store"], False, True),
+        (["service"], False, True),
+        ([], True, True),
+    ],
+)
+def test_any_sign_of_a_node_keeps_its_checks(root, folders, is_named, expected):
+    for folder in folders:
+        (root.parent / folder).mkdir(parents=True)
+    assert doctor_installation.expects_node(NodeConfig(data_dir=root), is_named=is_named) is expected
+    assert doctor_installation.expects_node(NodeConfig(data_dir=root, mine=True), is_named=is_named)
