@@ -169,6 +169,7 @@ class OnDemandFetcher:
     async def _until_stalled(self, digest: bytes) -> AsyncIterator[None]:
         """Raise TimeoutError once the file has not been seen arriving for `SEARCH_SECONDS`."""
         loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
 
         def look() -> None:
             nonlocal timer
