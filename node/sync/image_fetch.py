@@ -394,8 +394,9 @@ class FileFetch:
     def _has_idle_holder(self, request: _ImageRequest) -> bool:
         """Return whether a peer without a request claims to have any of the requested files."""
         search = self._searches.get(request.place)
-        holders = () if search is None else search.held.items()
-        idle = (held for peer, held in holders if self._peers[peer].request is None)
+        if search is None or search.wanted.is_single:  # nobody is asked whether it has a single file
+            return False
+        idle = (held for peer, held in search.held.items() if self._peers[peer].request is None)
         return any(not held.isdisjoint(request.files.values()) for held in idle)
 
     def is_arriving(self, name: bytes) -> bool:

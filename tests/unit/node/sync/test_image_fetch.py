@@ -267,14 +267,11 @@ def test_another_connection_continues_a_file_and_is_not_blamed_for_its_start(fir
 
 
 def test_a_slow_transfer_extends_a_request_by_the_time_of_one_reply():
-    fetch = make(FIRST)
+    fetch = make(FIRST, SECOND)
     fetch._peers[FIRST].clock.is_transferring = lambda: True
-    fetch.want(wanted(make_files(1)), 0.0)
-    fetch.on_held_files(FIRST, holds(0), 0.0)
-    fetch.on_tick(LIMITS.files_timeout + 63.0)
-    assert fetch.searches
-    fetch.on_tick(LIMITS.files_timeout + 64.0)
-    assert not fetch.searches
+    asked = question(fetch.want(replace(wanted(make_files(1)), is_single=True), 0.0), FIRST)
+    assert fetch.on_tick(LIMITS.files_timeout + 63.0) == []
+    assert question(fetch.on_tick(LIMITS.files_timeout + 64.0), SECOND) == asked
 
 
 def test_a_forged_part_that_is_longer_than_the_file_does_not_hide_it():
@@ -298,5 +295,7 @@ def test_a_peer_without_the_file_does_not_cost_its_received_part():
 def test_a_slow_transfer_holds_back_no_file_that_an_idle_peer_has():
     fetch = make(FIRST, SECOND)
     fetch._peers[FIRST].clock.is_transferring = lambda: True
-    asked = question(fetch.want(replace(wanted(make_files(1)), is_single=True), 0.0), FIRST)
+    fetch.want(wanted(make_files(1)), 0.0)
+    asked = question(fetch.on_held_files(FIRST, holds(0), 0.0), FIRST)
+    fetch.on_held_files(SECOND, holds(0), 0.0)
     assert question(fetch.on_tick(LIMITS.files_timeout), SECOND) == asked
