@@ -96,7 +96,7 @@ class World:
             self.made[bytes.fromhex(json.loads(text)["manifest_sha256"])] = Made(
                 folder,
                 frozenset(hashlib.sha256(data).hexdigest() for data in images),
-                only_copy.PORTRAITS_SHA256.hex() in text and b"caBX" not in images[0],
+                only_copy.is_provable(details.get("checkpoint_sha256")) and b"caBX" not in images[0],
                 details["seed_commitment"],
             )
 
