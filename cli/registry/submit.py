@@ -277,7 +277,8 @@ def _plan(
     batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
 ) -> BatchPlan:
     from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.daily_quota import with_quota_warning
+    from ...node.client.base.asyncio_bridge import run_offline
+    from ...node.client.submitting.daily_quota import dry_run_warnings
     from ...node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
@@ -287,15 +288,12 @@ def _plan(
     plan = plan_batch(folder, draft, genesis)
     if genesis.params.max_author_day_bytes:
         check = partial(
-            with_quota_warning,
-            plan=plan,
-            author=_author(key, target),
-            folder=folder,
-            draft=draft,
-            params=genesis.params,
+            dry_run_warnings, author=_author(key, target), folder=folder, draft=draft, params=genesis.params
         )
-        with suppress(CommandError, OSError):  # a dry run needs no valid address or token
-            plan = ask_node(target.api, target.data_dir, check)
+        try:
+            plan = plan.with_warnings(ask_node(target.api, target.data_dir, check))
+        except (CommandError, OSError, UnicodeError):  # a dry run needs no valid address or token
+            plan = plan.with_warnings(run_offline(check(None)))
     for warning in plan.warnings:
         say(f"warning: {warning}")
     return plan

@@ -14,6 +14,7 @@ import subprocess
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import IO, Final, NoReturn, cast
 
 from .python_process import start_worker, stop_worker
@@ -116,7 +117,11 @@ def serve(descriptor: int, prepare: Callable[[bytes], Callable[[bytes], bytes]])
     standard input, and answers are written to the file descriptor `descriptor`.
     """
     messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-    threading.Thread(target=_listen, args=(messages,), daemon=True).start()
+    # On Windows, loading NumPy hangs while another thread waits for standard input (numpy/numpy#24290).
+    requests = os.dup(0)
+    with Path(os.devnull).open("rb") as nothing:
+        os.dup2(nothing.fileno(), 0)
+    threading.Thread(target=_listen, args=(requests, messages), daemon=True).start()
     answer = prepare(messages.get())
     with open(descriptor, "wb") as answers:
         _send(answers, b"")  # shows that the worker has started
@@ -124,10 +129,9 @@ def serve(descriptor: int, prepare: Callable[[bytes], Callable[[bytes], bytes]])
             _send(answers, answer(messages.get()))
 
 
-def _listen(messages: queue.SimpleQueue[bytes]) -> None:
+def _listen(requests: int, messages: queue.SimpleQueue[bytes]) -> None:
     """Queue the parent's messages. End this process as soon as the parent has ended, even within a request."""
-    # Not `sys.stdin`: Python aborts at exit if a thread is still reading that.
-    with suppress(EOFError, MemoryError, OSError), open(0, "rb", closefd=False) as pipe:
+    with suppress(EOFError, MemoryError, OSError), open(requests, "rb", closefd=False) as pipe:
         while True:
             messages.put(_receive(pipe))
     os._exit(0)

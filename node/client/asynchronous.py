@@ -33,7 +33,7 @@ from .base.low_level_client import NodeApi
 from .base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, MarkDetector
-from .submitting.daily_quota import with_quota_warning
+from .submitting.daily_quota import dry_run_warnings
 from .submitting.outbox import Outbox
 from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
 from .submitting.shared_images import LossGuard
@@ -561,9 +561,7 @@ class AsyncNodeClient:
         )
         genesis = await self.api.genesis()
         plan = await in_thread(plan_batch, folder, draft, genesis)
-        return await with_quota_warning(
-            self.api, plan, author=author, folder=folder, draft=draft, params=genesis.params
-        )
+        return plan.with_warnings(await dry_run_warnings(self.api, author, folder, draft, genesis.params))
 
     async def resume(
         self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS

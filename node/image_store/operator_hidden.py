@@ -19,6 +19,8 @@ FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 STATEMENTS: Final = "statements"
 """The folder for the markers of statements, inside that for the markers of images."""
+LISTED_FROM: Final = 256
+"""For fewer files than this, each marker is looked for by itself, because the folder may have thousands."""
 SETTLED_NS: Final = 3 * 10**9
 """A folder's time of modification is coarse, so it shows the next change only once it is this old."""
 
@@ -67,6 +69,9 @@ class HiddenImages:
         A subclass that knows the chain adds the files of hidden batches. It may extend `digest in self`
         further, for example to erased files.
         """
+        return self._has_marker(digest)
+
+    def _has_marker(self, digest: bytes) -> bool:
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - called for each image of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
@@ -75,7 +80,9 @@ class HiddenImages:
 
     def by_operator(self, digests: Collection[bytes]) -> set[bytes]:
         """Return those of `digests` for which `is_hidden_by_operator` is true."""
-        return set(self.all()).intersection(digests) if digests else set()
+        if len(digests) < LISTED_FROM:
+            return set(filter(self._has_marker, digests))
+        return set(self.all()).intersection(digests)
 
     def all(self) -> list[bytes]:
         """Return the hashes of the files that the operator has hidden one by one."""

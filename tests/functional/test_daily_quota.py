@@ -4,7 +4,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.node.api.handlers import read_handlers
-from facechain.node.client import NodeClient
+from facechain.node.client import NodeClient, RefusedError
 from facechain.node.client.submitting import delivery
 from support.chain import SUBMITTER
 from support.commands import output
@@ -63,6 +63,12 @@ def test_repeated_batch_needs_no_quota_but_a_new_version_does(node, tmp_path, ca
         assert run(submit(folder)) == 0
         assert HELD_UP not in capsys.readouterr().err
     assert HELD_UP in warnings(capsys, folder, "--publish-folder")
+
+
+def test_python_client_logs_the_warning(node, tmp_path, caplog):
+    with NodeClient(node.url) as client, pytest.raises(RefusedError, match="author-quota"):
+        client.submit(images(tmp_path / "faces", 40), key=SUBMITTER)
+    assert HELD_UP in caplog.text
 
 
 def test_node_that_reports_no_usage_leaves_the_whole_quota(node, tmp_path, capsys, monkeypatch):

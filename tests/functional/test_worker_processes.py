@@ -9,6 +9,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.media.workers import worker_calls, worker_pool
+from facechain.node.client import NodeClient
 from facechain.node.client.auditing.data_set import image_stream
 from support.commands import output
 from support.folder_trees import image, read_tree, write_tree
@@ -58,6 +59,9 @@ def test_workers_fetch_a_batch_and_find_its_changed_files(started, options, tmp_
     report = capsys.readouterr().out
     assert all(name in report for name in (changed.name, cut.name, "moved.jpg"))
     assert len(started) > by_fetch
+    with NodeClient() as client, pytest.raises(ZeroDivisionError) as stopped:
+        client.audit_data_set(theirs, on_image=lambda _: 1 / 0)
+    assert stopped.traceback
     assert not any(psutil.pid_exists(process.pid) for process in started)
 
     monkeypatch.setattr(worker_calls, "WORKERS", 1)

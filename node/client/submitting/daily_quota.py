@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from ....consensus.audit.batch_versions import version_key
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from ..batch.batch_reader import BatchFolder
     from .batch_splitting_and_receipts import Part
     from .outbox import Draft
-    from .planning import BatchPlan
 
 ASK_SECONDS: Final = 5.0
 """A warning is not worth a longer wait for the node, which a dry run does not need otherwise."""
@@ -35,30 +34,50 @@ _HOUR_MS: Final = 3_600_000
 
 
 async def quota_warnings(
-    client: NodeApi, author: bytes | None, draft: Draft, parts: Sequence[Part], params: Params
+    client: NodeApi,
+    author: bytes,
+    draft: Draft,
+    parts: Sequence[Part],
+    *,
+    params: Params,
+    is_registered: Callable[[Part], Awaitable[bool]],
 ) -> list[str]:
     """Return a warning if the parts that the node lacks do not all fit into what is left of today's quota.
 
-    Without an `author`, or if the node does not say what that key has used, the whole quota counts as left.
+    If the node does not say what the `author` has used, the whole quota counts as left.
     """
     if not params.max_author_day_bytes:
         return []
-    quota = DailyQuota(
-        left_bytes=params.max_author_day_bytes, blocks_to_reset=blocks_of_days(1, params.spacing_ms)
+    stage_bytes = _stage_bytes(draft)
+    with suppress(ClientError, TimeoutError):
+        async with asyncio.timeout(ASK_SECONDS):
+            quota = (await client.account(author)).quota
+        if not _warnings(parts, stage_bytes, quota, params):
+            return []
+        lacking = [part for part in parts if not await is_registered(part)]
+        return _warnings(lacking, stage_bytes if len(lacking) == len(parts) else 0, quota, params)
+    return _warnings(parts, stage_bytes, None, params)
+
+
+async def dry_run_warnings(
+    client: NodeApi | None, author: bytes | None, folder: BatchFolder, draft: Draft, params: Params
+) -> list[str]:
+    """Return the `quota_warnings` for a dry run, which needs neither a node nor a key."""
+    if not params.max_author_day_bytes:
+        return []
+    parts = await in_thread(split, draft, folder.records, folder.looks, params)
+    if client is None or author is None:
+        return _warnings(parts, _stage_bytes(draft), None, params)
+    is_registered = partial(
+        _is_registered, client, author, draft, group_id(part.records_root for part in parts)
     )
-    ids = {stage.label: bytes(32) for stage in draft.stages}
-    stage_bytes = sum(len(stage.payload(ids).encode()) + STAGE_OVERHEAD_BYTES for stage in draft.stages)
-    if author is not None:
-        with suppress(ClientError, TimeoutError):
-            async with asyncio.timeout(ASK_SECONDS):
-                quota = (await client.account(author)).quota or quota
-            if stage_bytes + sum(map(_size_bytes, parts)) > quota.left_bytes:
-                group = group_id(part.records_root for part in parts)
-                lacking = [
-                    part for part in parts if not await _is_registered(client, author, draft, group, part)
-                ]
-                parts, stage_bytes = lacking, stage_bytes if len(lacking) == len(parts) else 0
-    today, *later = _images_by_day(parts, quota.left_bytes - stage_bytes, params.max_author_day_bytes)
+    return await quota_warnings(client, author, draft, parts, params=params, is_registered=is_registered)
+
+
+def _warnings(parts: Sequence[Part], stage_bytes: int, quota: DailyQuota | None, params: Params) -> list[str]:
+    day_bytes = params.max_author_day_bytes
+    quota = quota or DailyQuota(left_bytes=day_bytes, blocks_to_reset=blocks_of_days(1, params.spacing_ms))
+    today, *later = _images_by_day(parts, quota.left_bytes - stage_bytes, day_bytes)
     if not later:
         return []
     hours = math.ceil(quota.blocks_to_reset * params.spacing_ms / _HOUR_MS)
@@ -71,20 +90,9 @@ async def quota_warnings(
     return [warning]
 
 
-async def with_quota_warning(
-    client: NodeApi,
-    plan: BatchPlan,
-    *,
-    author: bytes | None,
-    folder: BatchFolder,
-    draft: Draft,
-    params: Params,
-) -> BatchPlan:
-    """Add the `quota_warnings` to the result of a dry run."""
-    parts = await in_thread(split, draft, folder.records, folder.looks, params)
-    return replace(
-        plan, warnings=(*plan.warnings, *await quota_warnings(client, author, draft, parts, params))
-    )
+def _stage_bytes(draft: Draft) -> int:
+    ids = {stage.label: bytes(32) for stage in draft.stages}
+    return sum(len(stage.payload(ids).encode()) + STAGE_OVERHEAD_BYTES for stage in draft.stages)
 
 
 def _size_bytes(part: Part) -> int:

@@ -253,9 +253,16 @@ class BatchDelivery:
             self.draft = draft
 
     async def _warn_of_quota(self) -> None:
+        async def is_registered(part: Part) -> bool:
+            unsigned = {stage.label: bytes(32) for stage in self.draft.stages}
+            return bool(await self._reusable(part_header(self.draft, self.parts, part, unsigned)))
+
         if self.draft.path and not self._was_complete:  # a marking client's images just wait for the next day
             author, params = self._keys[0], self.genesis.params
-            for warning in await quota_warnings(self._client, author, self.draft, self.parts, params):
+            warnings = await quota_warnings(
+                self._client, author, self.draft, self.parts, params=params, is_registered=is_registered
+            )
+            for warning in warnings:
                 self._on_warning(warning)
 
     async def _check_title(self) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
@@ -69,6 +69,10 @@ class BatchPlan:
     terms: str | None = None
     folder: FolderSummary | None = None
     """The paths and attachments that would become public. None unless the folder is published as it is."""
+
+    def with_warnings(self, further: Sequence[str]) -> BatchPlan:
+        """Return the plan with further warnings."""
+        return replace(self, warnings=(*self.warnings, *further))
 
     def to_json(self) -> dict[str, Any]:
         """Return the plan as `facechain submit --dry-run --json` prints it."""

@@ -43,6 +43,10 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 
+def _ignore(_warning: str) -> None:
+    pass
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Submitter:
     """Registers batches of images with one node, saving each to disk first so that it survives a crash."""
@@ -58,7 +62,7 @@ class Submitter:
 
     Its second argument is the receipt so far, or None if the node has accepted none of the images.
     """
-    on_warning: Callable[[str], object] = lambda _warning: None
+    on_warning: Callable[[str], object] = _ignore
     """A callback for each warning about a batch that is known before it is sent. The receipt later lists all warnings."""
     lineage: tuple[bytes, ...] = ()
     """The public signing key, followed by the older keys that it has replaced through key rotation.
@@ -176,7 +180,8 @@ class Submitter:
             with_objects=upload,
             on_progress=self.on_progress,
             lineage=self.lineage,
-            on_warning=self.on_warning,
+            # The warning about the quota is in no receipt, since the submission then fails.
+            on_warning=_log.warning if self.on_warning is _ignore else self.on_warning,
         )
 
     async def _run(self, delivery: BatchDelivery, group: OutboxBatch, wait: int) -> SubmissionReceipt:

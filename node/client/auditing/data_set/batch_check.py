@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter, defaultdict
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -113,7 +113,12 @@ class _BatchCheck:
 
     async def run(self) -> BatchAudit:
         needs_each = self._may_wait() or self._options.listener.needs_every_image
-        await self._work_on(self._present(), self._check if needs_each else self._check_or_count)
+        jobs = self._present()
+        try:
+            await self._work_on(jobs, self._check if needs_each else self._check_or_count)
+        finally:
+            with suppress(ValueError):  # after a second cancellation, a thread may still be taking a job
+                jobs.close()  # ends the worker processes
         if self._files is None:
             return self._result()
         for stray in sorted(self._files.strays, key=lambda stray: stray.name):
@@ -168,7 +173,7 @@ class _BatchCheck:
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)
         return with_exactness(found, contents, self._not_bare, proofs)
 
-    def _present(self) -> Iterator[_Job]:
+    def _present(self) -> Generator[_Job, None, None]:
         # Drawn from the files that are there, or an author could thin the sample out with withdrawn records.
         stems = (
             [member.stem for member in self._batch.images()]
