@@ -154,6 +154,16 @@ def _soft_limit(name: str) -> int:
     return sys.maxsize if soft == resource.RLIM_INFINITY else soft
 
 
+def free_bytes(folder: Path) -> int | None:
+    """Return the free space on the file system of `folder`, or None if the system does not tell."""
+    import shutil
+
+    if os.name == "nt" or hasattr(os, "statvfs"):
+        with suppress(OSError):  # some network shares do not answer
+            return shutil.disk_usage(folder).free
+    return None
+
+
 def free_inodes(folder: Path) -> int | None:
     """Return how many more files the file system of `folder` can hold, or None if it states no such limit."""
     statvfs = getattr(os, "statvfs", None)

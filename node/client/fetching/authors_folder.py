@@ -6,7 +6,6 @@ Only the files `facechain.*` are added, at the top. Without the list, the images
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -26,6 +25,7 @@ from ....media.files.file_sources import FolderSource
 from ....media.files.image_finder import join_names
 from ....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, OWN_REGISTRATION
 from ....media.files.temporary import is_temporary
+from ....media.system.resources import free_bytes
 from ..base.asyncio_bridge import in_thread
 from ..base.attachment_download import download_list
 from ..base.errors import CheckFailedError, NotFoundError, RefusedError
@@ -221,9 +221,9 @@ class AuthorsFolder:
 
     def _attachment_bytes(self) -> int:
         """Return the attachments' size, unless they would fill the disk. A list can name one file a million times."""
-        total, free = self._files.summary().attachment_bytes, shutil.disk_usage(self._folder).free
+        total, free = self._files.summary().attachment_bytes, free_bytes(self._folder)
         lacking = (file.size_bytes for file in self._files.attachments() if not self._tree.exists(file.path))
-        if total > free and (needed := sum(lacking)) > free:
+        if free is not None and total > free and (needed := sum(lacking)) > free:
             raise RefusedError(
                 f"the batch's attachments need {needed:,} bytes, and the disk of {self._folder} has {free:,} free",
                 advice="free some space, or choose another disk",
