@@ -67,6 +67,6 @@ def _runs_in_powershell() -> bool:
 
     with suppress(psutil.Error, OSError):
         for parent in psutil.Process().parents():
-            if (name := parent.name().lower().removesuffix(".exe")) in {"cmd", "powershell", "pwsh"}:
+            if (name := str(parent.name()).lower().removesuffix(".exe")) in {"cmd", "powershell", "pwsh"}:
                 return name != "cmd"
     return False

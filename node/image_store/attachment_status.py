@@ -7,16 +7,17 @@ executor.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
 from ...consensus.payloads import Stage
 from ...consensus.statement import BatchHeader, Statement
-from ...consensus.withhold_or_erase_requests import FileState, Publication
+from ...consensus.withhold_or_erase_requests import Erasure, FileState, Publication
 from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
 from ..index.chain_index import ChainReader
-from ..proofs.file_serving_status import BatchChoice, FileStates, FileStatus
+from ..proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
+from ..proofs.key_successors import with_successors
 from .attached_files import AttachedFiles
 from .label_status import is_any_withdrawn, why_not_kept
 
@@ -80,6 +81,28 @@ def withholds_image(status: FileStatus | None) -> bool:
     because anybody could then keep an image on a node by attaching it before its author registers it.
     """
     return status is not None and status.state is not FileState.PUBLISHED
+
+
+def deletes_image(
+    chain: ChainReader, batch: bytes, digest: bytes, by_administrators: Collection[Erasure]
+) -> bool:
+    """Return whether a batch's attached copy of an erased image is deleted, and not only withheld.
+
+    A list makes its hashes public, so another key that registers one of them later must not destroy the file.
+    """
+    place, claims = chain.place_of(batch), chain.claims_of_file(digest, limit=CLAIMS_MAX)
+    if place is None:
+        return True
+    own_keys = with_successors(chain, chain.header_at(place)[1].author)
+    for claim in claims:
+        part, header = chain.header_at(claim.place)
+        if claim.place < place:
+            return True
+        if header.author in own_keys and chain.erasures_of(part).keys() & {None, claim.record}:
+            return True
+        if any(Erasure(batch=part, record=scope) in by_administrators for scope in (None, claim.record)):
+            return True
+    return False
 
 
 def are_attachments_erased(chain: ChainReader, parts: Sequence[bytes]) -> bool:

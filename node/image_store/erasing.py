@@ -14,12 +14,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from ...consensus.enums_and_permissions import Role
+from ...consensus.state import StateView
 from ...consensus.withhold_or_erase_requests import Erasure, FileState
 from ..chain.chain_writer import ChainRunner
 from ..index.batch_groups import GroupIndex
 from ..index.chain_index import ChainReader
 from ..proofs.file_serving_status import FileStates
-from .attachment_status import DueDeletion
+from .attachment_status import DueDeletion, deletes_image
 from .block_images import batch_files
 from .combined_store import ImageFolders
 from .label_status import batches_with, parts_of
@@ -42,6 +44,7 @@ class Eraser:
         self._states = FileStates()
         self._groups = GroupIndex()
         self._known = 0
+        self._by_administrators: set[Erasure] = set()
         self._wake = asyncio.Event()
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())
 
@@ -71,6 +74,10 @@ class Eraser:
     def _new_requests(self) -> list[Erasure]:
         with self._chain.snapshot() as chain:
             found = self._chain.erasures.since(chain, self._known)
+        for item in found:
+            with self._chain.snapshot() as chain:
+                if _is_by_administrator(chain, item.statement):
+                    self._by_administrators.add(item.erasure)
         self._known += len(found)
         return [item.erasure for item in found]
 
@@ -97,10 +104,23 @@ class Eraser:
                 parts = parts_of(chain, self._groups, batch)
                 due = None if affected.isdisjoint(parts) else DueDeletion.read(chain, parts)
             deleted += 0 if due is None else due.carry_out(attached)
-            if copies := attached.images_among(batch, gone):
-                deleted += attached.remove_files(batch, copies)
+            deleted += self._erase_attached(batch, gone)
         if deleted:
             _log.info("deleted %d erased files and references", deleted)
+
+    def _erase_attached(self, batch: bytes, erased: set[bytes]) -> int:
+        attached, due = self._folders.uploaded.attached, []
+        for digest in attached.images_among(batch, erased):
+            with self._chain.snapshot() as chain:
+                if deletes_image(chain, batch, digest, self._by_administrators):
+                    due.append(digest)
+        return attached.remove_files(batch, due) if due else 0
+
+
+def _is_by_administrator(chain: ChainReader, statement: bytes) -> bool:
+    if (place := chain.place_of(statement)) is None:
+        return False
+    return StateView(chain.reader).role(Role.ADMIN, chain.header_at(place)[1].author).holds_at(place.height)
 
 
 def _files_of(chain: ChainReader, request: Erasure) -> list[bytes] | None:

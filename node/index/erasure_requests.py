@@ -92,6 +92,7 @@ class ErasureIndex:
         self._lock = Lock()
         self._path: Path | None = None
         self._requests: list[SignedErasure] = []
+        self._seen: set[SignedErasure] = set()
         self._by_batch: dict[bytes, dict[int | None, SignedErasure]] = {}
         self._searched: dict[bytes, None] = {}
         """Hashes of the blocks up to which the chain has been searched for erasure requests, newest last."""
@@ -148,10 +149,10 @@ class ErasureIndex:
             self._save(chain.tip_hash())
 
     def _add(self, item: SignedErasure) -> None:
-        """Remember an erasure request, unless an earlier one covers exactly the same image or batch."""
-        of_batch = self._by_batch.setdefault(item.erasure.batch, {})
-        if item.erasure.record not in of_batch:
-            of_batch[item.erasure.record] = item
+        """Remember an erasure request, also a repeated one: an administrator's may delete more than the first did."""
+        if item not in self._seen:
+            self._seen.add(item)
+            self._by_batch.setdefault(item.erasure.batch, {}).setdefault(item.erasure.record, item)
             self._requests.append(item)
 
     def _note_searched(self, block_hash: bytes) -> None:

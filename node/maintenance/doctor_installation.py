@@ -29,11 +29,13 @@ def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
     layout = config.layout
     traces = (config.genesis_file, layout.config_file, layout.store, layout.log_file, layout.objects)
     try:
-        if config != NodeConfig(data_dir=config.data_dir) or any(path.exists() for path in traces):
+        if any(path.exists() for path in traces):
             return IS_POSIX
         if layout.fetched.exists() or layout.audits.exists():
             return False
     except PermissionError:  # it belongs to a service
+        return IS_POSIX
+    if config != NodeConfig(data_dir=config.data_dir):
         return IS_POSIX
     # The operator may have mistyped the directory, or left out that of the service.
     return IS_POSIX and (is_named or SERVICE_DATA_DIR.is_dir())

@@ -165,10 +165,13 @@ async def test_later_registration_of_a_mask_decides_for_every_batch_that_attache
         await authors.mine(node, claim := authors.batch(STRANGER, masks[:3]))
         await authors.mine(node, *authors.unpublished(STRANGER, masks[3:]))
         await authors.mine(node, authors.erasure(STRANGER, claim, 0), authors.erasure(ADMIN, claim, 1))
-        await node.until(lambda: not any(on_disk(tmp_path, mask) for mask in masks[:2]))
+        await node.until(lambda: not on_disk(tmp_path, masks[1]))
         for batch in (first, await register(node, authors, SUBMITTER, PICTURES[5:], *files)):
             assert [await put(node, batch, data) for data in files] == [403, 403, 200, 403]
             assert [await get(node, batch, data) for data in files] == [404, 404, 200, 404]
+        assert on_disk(tmp_path, masks[0]), "a stranger deletes nothing"
+        await authors.mine(node, authors.erasure(ADMIN, claim, 0))
+        await node.until(lambda: not on_disk(tmp_path, masks[0]))
 
 
 def test_failed_sync_discards_the_unsynced_images_too(tmp_path, monkeypatch):

@@ -96,7 +96,7 @@ async def test_image_page_shows_the_proving_command_only_for_the_built_in_model(
         async with served.session.get(url, headers={"Host": host}) as response:
             page = await response.text()
         assert commands(page)[0][:4] == ["facechain", "audit", built_in, "--regenerate"]
-        assert f"'http://{host}'" in html.unescape(page)
+        assert '"http://a%3Bb%24%28c%29"' in html.unescape(page)
         assert commands(await served.page(f"/image/{other}")) == []
 
 

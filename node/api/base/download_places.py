@@ -1,7 +1,8 @@
 """Shares the few places for large downloads among a node's visitors.
 
 A zip cannot be resumed, so a running download gives way only when all places are taken and somebody asks for one. It
-must then be very slow, or belong to a visitor who has several and keeps the node waiting. Use this on the event loop.
+must then be very slow, or belong to a visitor who has several and keeps the node waiting.
+If none gives way and all last long, one spare place goes to other visitors in turn. Use this on the event loop.
 """
 
 from __future__ import annotations
@@ -88,13 +89,15 @@ class DownloadPlaces:
 
     def has_room(self, limit: int, visitor: Visitor | None = None) -> bool:
         """Return whether a download can begin. None stands for a visitor who has none yet."""
-        return len(self._holders()) < limit or self._giving_way(visitor) is not None
+        if len(self._holders()) < limit or self._giving_way(limit, visitor) is not None:
+            return True
+        return len(self._holders()) == limit and self._is_shut_out(visitor)
 
     @contextmanager
     def holding(self, limit: int, download: Download) -> Iterator[None]:
         """Give a download a place for the duration of the block. Ask `has_room` first."""
         if len(self._holders()) >= limit:
-            download.replaces = self._giving_way(download.visitor)
+            download.replaces = self._giving_way(limit, download.visitor)
         self._running.append(download)
         try:
             yield
@@ -108,7 +111,13 @@ class DownloadPlaces:
         replaced = {item.replaces for item in self._running}
         return [item for item in self._running if item not in replaced and not item.is_dropped]
 
-    def _giving_way(self, visitor: Visitor | None) -> Download | None:
+    def _is_shut_out(self, visitor: Visitor | None) -> bool:
+        """Return whether all running downloads are long ones of other visitors."""
+        return all(
+            item.visitor != visitor and item.waited_seconds() > GRACE_SECONDS for item in self._holders()
+        )
+
+    def _giving_way(self, limit: int, visitor: Visitor | None) -> Download | None:
         """Return the download that must give its place to `visitor`. Of several it is the newest, which loses least."""
         by_visitor: dict[Visitor, list[Download]] = {}
         for item in reversed(self._holders()):
@@ -125,4 +134,5 @@ class DownloadPlaces:
                 continue
             if len(held) > len(own) + 1 and sum(map(Download.waited_seconds, held)) > SEVERAL_PLACES_SECONDS:
                 return next(item for item in held if item.replaces is None)
-        return None
+        spare = self._holders()[limit:]
+        return spare[0] if spare and self._is_shut_out(visitor) else None

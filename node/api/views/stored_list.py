@@ -11,6 +11,7 @@ import threading
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import nullcontext
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -89,8 +90,9 @@ _OVERVIEWS: Final = SizedCache[Path, FolderOverview | str](16 * 2**20)
 _ATTACHMENTS: Final = SizedCache[Path, PackedFiles | str](100 * 2**20)
 _OFFSETS: Final = SizedCache[tuple[Path, bytes], "array[int] | str"](24 * 2**20)
 _ENTRY_BYTES: Final = 2**13
+_SHORT_LIST_BYTES: Final = 2**20
 _READING: Final = threading.RLock()
-"""Only one list is indexed at a time, which limits the memory, and lets concurrent requests share the work."""
+"""Only one longer list is indexed at a time, which limits the memory, and lets concurrent requests share the work."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,10 +102,10 @@ class StoredList:
     path: Path
 
     def overview(self) -> FolderOverview:
-        return _cached(_OVERVIEWS, self.path, lambda: self._index()[0])
+        return _cached(self.path, _OVERVIEWS, self.path, lambda: self._index()[0])
 
     def attached(self) -> PackedFiles:
-        return _cached(_ATTACHMENTS, self.path, lambda: self._index()[1])
+        return _cached(self.path, _ATTACHMENTS, self.path, lambda: self._index()[1])
 
     def files(self) -> Iterator[ListedFile]:
         return (file for _, file in self._lines(b""))
@@ -136,7 +138,7 @@ class StoredList:
             _OFFSETS.put(key, offsets, sys.getsizeof(offsets) + _ENTRY_BYTES)
             return offsets
 
-        return _cached(_OFFSETS, key, match)
+        return _cached(self.path, _OFFSETS, key, match)
 
     def _lines(self, kind: bytes) -> Iterator[tuple[int, ListedFile]]:
         self.overview()  # checks the list, unless that was done
@@ -156,10 +158,10 @@ class StoredList:
         return overview, attached
 
 
-def _cached(cache: SizedCache[K, V | str], key: K, fill: Callable[[], V]) -> V:
+def _cached(path: Path, cache: SizedCache[K, V | str], key: K, fill: Callable[[], V]) -> V:
     """Return a cached value, or else call `fill`, which computes and caches it."""
     if (found := cache.get(key)) is None:
-        with _READING:
+        with _READING if path.stat().st_size > _SHORT_LIST_BYTES else nullcontext():
             if (found := cache.get(key)) is None:
                 try:
                     return fill()

@@ -39,4 +39,10 @@ def test_any_sign_of_a_node_keeps_its_checks(root, folders, is_named, expected):
     for folder in folders:
         (root.parent / folder).mkdir(parents=True)
     assert doctor_installation.expects_node(NodeConfig(data_dir=root), is_named=is_named) is expected
-    assert doctor_installation.expects_node(NodeConfig(data_dir=root, mine=True), is_named=is_named)
+
+
+def test_settings_of_a_node_count_until_something_is_fetched(root):
+    config = NodeConfig(data_dir=root, mine=True)
+    assert doctor_installation.expects_node(config, is_named=False)
+    (root / "fetched").mkdir(parents=True)
+    assert not doctor_installation.expects_node(config, is_named=False)

@@ -46,7 +46,7 @@ def node(monkeypatch):
         ("aaab", 60, "b", [2]),
         ("abab", 60, "a", []),
         ("abab", 1, "c", []),
-        ("abcd", 9_000, "e", []),
+        ("abcd", 60, "e", []),
         ("aaaa", 60, "B", []),
     ],
 )
@@ -54,6 +54,12 @@ def test_visitor_with_several_places_gives_up_the_newest(node, holders, seconds,
     assert all(node.ask(name, seconds=seconds) for name in holders)
     assert sum(node.ask(name, seconds=seconds) for name in asking) == len(dropped)
     assert node.dropped == dropped
+
+
+def test_one_spare_place_goes_round_beside_long_downloads(node):
+    assert all(node.ask(name, seconds=9_000) for name in "abcd")
+    assert (node.ask("a"), node.ask("e", seconds=61), node.dropped) == (False, True, [])
+    assert (node.ask("f"), node.ask("e"), node.dropped) == (True, False, [4])
 
 
 def test_slow_reader_gives_way_only_to_a_visitor_without_a_place(node):
