@@ -82,6 +82,8 @@ OPERATIONS: Final[Mapping[str, str]] = {
     "receipt or an `error`.\n\n"
     "A node whose mempool is full refuses the whole request with 429 `mempool-full`. If there is room for some of "
     "the statements, only the others get 429.",
+    "put_statement_piece": "`received_bytes` says where to continue, and an empty body only asks for that. The pieces "
+    "are kept in memory, and nothing is submitted until `POST /v1/statements?uploaded=ID`.",
     "post_images": "Registers the images as a public batch, as `facechain submit` does. **Every node will serve the "
     "files, with all their metadata.** The status is 202 once the batch is on the node's disk, or 200 if the key has "
     "registered these images before.\n\n"

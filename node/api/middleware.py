@@ -28,8 +28,8 @@ from .base.error_responses import ApiProblem, problem_of, try_again
 from .base.http_caching import not_modified_or, with_range
 from .base.image_file_storage import storage_unavailable
 from .base.lanes import Lane, in_lane
-from .base.limits import WATCHED_RESPONSE_BYTES
-from .base.parameters import IS_CROWDED, check_query_names
+from .base.limits import CROWDED_BODY_BYTES, CROWDED_RATE_FACTOR, WATCHED_RESPONSE_BYTES
+from .base.parameters import RATE_FACTOR, check_query_names
 from .base.route_types import Access
 from .handlers.cors import set_sharing_headers
 from .handlers.server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
@@ -186,7 +186,8 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
             f"this node is busy: it handles at most {context.config.requests_max} requests at a time; try "
             "again",
         )
-    request[IS_CROWDED] = lambda: 2 * context.load.by_lane[lane] > context.config.requests_max
+    request[RATE_FACTOR] = lambda: CROWDED_RATE_FACTOR if _is_crowded(context, lane) else 1
+    context.load.bodies[id(request)] = lane, request.content
     context.load.requests += 1
     context.load.by_lane[lane] += 1
     try:
@@ -195,6 +196,12 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
     finally:
         context.load.requests -= 1
         context.load.by_lane[lane] -= 1
+        del context.load.bodies[id(request)]
+
+
+def _is_crowded(context: ApiContext, lane: Lane) -> bool:
+    sizes = [body.total_bytes for other, body in context.load.bodies.values() if other is lane]
+    return 2 * len(sizes) > context.config.requests_max or sum(sizes) > CROWDED_BODY_BYTES
 
 
 def _lane_of(request: web.Request, context: ApiContext) -> Lane:

@@ -580,6 +580,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         ),
         "put_object": record("received_bytes", hash=HEX, size_bytes=NUMBER, received_bytes=NUMBER),
         "put_batch_labels": record(hash=HEX, size_bytes=NUMBER),
+        "put_statement_piece": record(received_bytes=NUMBER),
         "put_attachment": record(hash=HEX, received_bytes=NUMBER),
         "post_attachments": record(kept=NUMBER, refused=some(HEX)),
         "post_missing_attachments": record(withheld=some(HEX), missing={"type": "object", "additionalProperties": NUMBER}),

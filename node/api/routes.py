@@ -22,7 +22,7 @@ from .base.limits import (
     STAGES_PER_PAGE_MAX,
 )
 from .base.route_types import Access, Handler, Query, Route
-from .handlers import attachments, faces
+from .handlers import attachments, faces, uploaded_pieces
 from .handlers import batch_listing_handlers as registry
 from .handlers import bulk_uploads as many
 from .handlers import c2pa_manifest_search as bindings
@@ -490,9 +490,28 @@ ROUTES: Final[tuple[Route, ...]] = (
         handler=write.post_statements,
         summary="Submit one statement, or up to 256 as a canonical MessagePack array",
         access=Access.WRITE,
+        query=(
+            Query(
+                name="uploaded",
+                about="with an empty body: the id of a statement that came in pieces",
+                pattern="^[0-9a-f]{64}$",
+            ),
+        ),
         takes=(write.ONE, write.MANY),
         statuses=(200, 202, 207),
         errors=(403, 408, 409, 413, 415, 422, 429, 503),
+    ),
+    Route(
+        method="PUT",
+        path="/v1/statements/{id}",
+        handler=uploaded_pieces.put_statement_piece,
+        summary="Upload a piece of a statement, for a line that drops before the whole has arrived",
+        access=Access.WRITE,
+        query=(
+            Query(name="offset", about="position of the piece; default: 0", maximum=ATTACHMENT_BYTES_MAX),
+        ),
+        takes=(OCTETS,),
+        errors=(408, 409, 413),
     ),
     Route(
         method="POST",

@@ -18,6 +18,7 @@ import re
 import threading
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -228,20 +229,24 @@ class AttachedFiles:
                 partial.rename(self.path(batch, file.digest))
         self.acknowledge(batch, (file.digest,))
 
-    def take_pieces(self, batch: bytes, digest: bytes, size_bytes: int) -> bytes:
-        """Return the beginning of an unfinished upload, and delete that upload."""
-        data = b""
-        with self._assembling:
-            with suppress(FileNotFoundError), self._partial(batch, digest).open("rb") as file:
-                data = file.read(size_bytes)
-            self.remove_files(batch, (digest,))
-        return data
+    def read_pieces(self, batch: bytes, digest: bytes, size_bytes: int) -> bytes:
+        """Return the beginning of an unfinished upload."""
+        with suppress(FileNotFoundError), self._partial(batch, digest).open("rb") as file:
+            return file.read(size_bytes)
+        return b""
+
+    def unfinished_images(self) -> Iterator[bytes]:
+        """Yield the hashes of the images of which pieces have arrived."""
+        for folder in self.batches():
+            for entry in islice(_entries(self.root / folder.hex()), 1):
+                name = entry.name.removesuffix(PARTIAL_SUFFIX)
+                if _NAME.fullmatch(name) and unfinished_image(digest := bytes.fromhex(name)) == folder:
+                    yield digest
 
     def remove_unfinished_images(self, digests: Iterable[bytes]) -> None:
         """Delete the pieces that have arrived of these images."""
-        self.remove(
-            folder for folder in map(unfinished_image, digests) if (self.root / folder.hex()).is_dir()
-        )
+        folders = map(unfinished_image, digests)
+        self.remove(folder for folder in folders if os.access(f"{self.root}/{folder.hex()}", os.F_OK))
 
     def share(self, source: bytes, batch: bytes, digest: bytes) -> bool:
         """Give a batch the file of the batch `source`, and return whether that worked. Call `acknowledge` afterwards."""

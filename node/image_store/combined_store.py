@@ -89,7 +89,12 @@ class ImageFolders:
         """Return the file hashes of all images that this node has, including those with only a thumbnail."""
         references = () if self.references is None else self.references.digests()
         others = (*references, *self.uploaded.damaged.digests.copy(), *self.recent.digests())
-        return {*self.uploaded.digests(), *self.fetched.digests(), *others}
+        return {
+            *self.uploaded.digests(),
+            *self.fetched.digests(),
+            *self.uploaded.attached.unfinished_images(),
+            *others,
+        }
 
     def repair(self, digest: bytes, data: bytes) -> bool:
         """Keep a verified file as an upload if it replaces a damaged or lost one, and return whether it does."""

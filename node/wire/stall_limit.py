@@ -24,23 +24,29 @@ class Stalled(TimeoutError):
 
 @asynccontextmanager
 async def stall_limit(
-    seconds: float | None, moved_bytes: Callable[[], int], *, by_average: bool = False
+    seconds: float | None,
+    moved_bytes: Callable[[], int],
+    *,
+    by_average: bool = False,
+    rate_factor: Callable[[], int] = lambda: 1,
 ) -> AsyncIterator[None]:
     """Raise Stalled in the block if the counter `moved_bytes` grows too slowly. None means no limit.
 
     A transfer never has more than `seconds` in hand, unless it is judged `by_average`. That suits a receiver whose
-    large buffers take data in rare bursts.
+    large buffers take data in rare bursts. `rate_factor` says how many times the lowest rate is needed now.
     """
     if seconds is None:
         yield
         return
     loop, step_seconds, limit = asyncio.get_running_loop(), seconds / CHECKS_PER_STALL, asyncio.timeout(None)
 
+    timer: asyncio.TimerHandle
+
     def check(left_seconds: float, before: int) -> None:
         nonlocal timer
         moved = max(moved_bytes(), before)
         # Steps are counted, so that a busy or suspended process does not blame the line.
-        left_seconds += (moved - before) / LOWEST_BYTES_PER_SECOND - step_seconds
+        left_seconds += (moved - before) / (LOWEST_BYTES_PER_SECOND * rate_factor()) - step_seconds
         if left_seconds < step_seconds / 2:
             limit.reschedule(loop.time())
         else:
@@ -61,7 +67,5 @@ async def stall_limit(
 
 def sent_bytes(transport: asyncio.WriteTransport) -> int:
     """Return a counter that grows as written data leaves the machine or, where the kernel does not say, the process."""
-    if transport.is_closing():
-        return 0
     counters = tcp_progress(transport.get_extra_info("socket"))
     return -transport.get_write_buffer_size() if counters is None else counters.sent_bytes

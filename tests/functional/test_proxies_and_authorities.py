@@ -12,7 +12,7 @@ import pytest
 import truststore
 
 from facechain.media.system.authorities import client_context
-from facechain.node.client.base import links, node_requests
+from facechain.node.client.base import node_requests, proxy_tunnel
 from facechain.node.client.base.proxy_tunnel import proxy_for
 from support.commands import failure, output
 from support.deadline import wait_until
@@ -62,7 +62,7 @@ def secure(keeper, start, tmp_path, monkeypatch):
 @pytest.fixture
 def proxy(start, monkeypatch):
     """Starts a proxy with further settings, and returns its port. Loopback stands in for a remote host."""
-    monkeypatch.setattr(links, "is_local_link", lambda _: False)
+    monkeypatch.setattr(proxy_tunnel, "is_local_link", lambda _: False)
 
     def started(settings=""):
         (port,) = free_ports(1)

@@ -10,6 +10,7 @@ import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
+from facechain.consensus.statement import Statement
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.node.api import middleware
 from facechain.node.api.base.error_responses import ApiProblem
@@ -94,6 +95,25 @@ def test_transfer_continues_after_the_line_falls_silent(keeper, capsys):
         there_and_back(capsys, line, noise(1, 520))
 
 
+def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(keeper, capsys):
+    with SlowLine(keeper.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
+        receipt = output(capsys, *submit(noise(800, 8), "--api", line.url, "--no-objects"))
+        name = bytes.fromhex(receipt["parts"][0]["id"])
+
+        async def download():
+            async with NodeApi(line.url) as client:
+                return await client.persistent().statement_bytes(name)
+
+        assert Statement.decode(asyncio.run(download())).id == name
+
+
+def test_thumbnails_arrive_despite_drops(keeper, capsys):
+    with SlowLine(keeper.server.port, mean_bytes_between_drops=60_000) as line:
+        receipt = output(capsys, *submit(noise(20, 128), "--api", line.url, "--unpublished"))
+    assert line.drops
+    assert "transfer_error" not in receipt["objects"]
+
+
 def test_statement_is_sent_again_after_a_drop(keeper, capsys, monkeypatch):
     accept = keeper.node.submit
 
@@ -159,6 +179,7 @@ def test_pieces_count_against_the_quota_and_go_with_their_image(tmp_path):
     assert (store.put_piece(file, 0, data[:100]), store.space().used_bytes) == (100, 100)
     with pytest.raises(ApiProblem, match="cannot continue at 200"):
         store.put_piece(file, 200, data[200:])
+    assert list(store.files.attached.unfinished_images()) == [file.digest]
     store.files.remove([file.digest])
     assert (store.put_piece(file, 0, b""), store.space().used_bytes) == (0, 0)
     store.put_piece(file, 0, data[:100])
@@ -243,7 +264,7 @@ async def test_steady_upload_outlasts_the_stall_limit(path):
                 assert answer.status == 200
 
 
-@pytest.mark.parametrize("lowest_rate,places", [(10**6, 8), (1, 1)], ids=["trickling", "crowded"])
+@pytest.mark.parametrize("lowest_rate,places", [(10**6, 8), (5_000, 1)], ids=["trickling", "crowded"])
 async def test_slow_upload_is_cut_below_the_lowest_rate_or_in_a_crowd(monkeypatch, lowest_rate, places):
     monkeypatch.setattr(stall_limit, "LOWEST_BYTES_PER_SECOND", lowest_rate)
     async with serve(read_body_seconds=STALL_SECONDS, requests_max=places) as served:

@@ -267,8 +267,9 @@ class ImageFileStore:
         return is_new
 
     def _sync(self, digests: Collection[bytes]) -> None:
-        """Sync stored uploads, and only then delete their copies in the cache."""
+        """Sync stored uploads, and only then delete their pieces and their copies in the cache."""
         self.files.sync(digests)
+        self.files.attached.remove_unfinished_images(digests)
         if self._fetched is not None:
             self._fetched.remove(digests)
 
@@ -356,8 +357,18 @@ class ImageFileStore:
             self.keep_piece(folder, file, offset, data, what="an image")
         else:
             self._check_offset(folder, file, offset)
-            self.put(file.digest, pieces.take_pieces(folder, file.digest, offset) + data)
+            self._finish(file.digest, pieces.read_pieces(folder, file.digest, offset) + data)
         return offset + len(data)
+
+    def _finish(self, digest: bytes, data: bytes) -> None:
+        """Store an assembled image. Its pieces stay until then, unless they are wrong or their space is needed."""
+        space = self.space()
+        if (
+            sha256(data) != digest
+            or space.used_bytes + self._writing_bytes + len(data) > space.capacity_bytes
+        ):
+            self.files.attached.remove_unfinished_images([digest])
+        self.put(digest, data)
 
     def keep_piece(
         self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, what: str = "an attachment"

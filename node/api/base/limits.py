@@ -151,6 +151,14 @@ BUCKET_WRITES_AT_ONCE: Final = 8
 READ_BODY_SECONDS: Final = 30.0
 """How long the body of a request may stall. One that makes progress has no time limit; see `stall_limit`."""
 
+CROWDED_BODY_BYTES: Final = 256 << 20
+"""A lane is crowded while its requests' bodies have more than this, or more than half of its places are taken."""
+CROWDED_RATE_FACTOR: Final = 16
+"""In a crowded lane, a body needs this many times the lowest rate, so that slow senders cannot keep places or memory."""
+
+UNFINISHED_STATEMENTS_MAX: Final = 16
+"""Most statements whose pieces are kept in memory. A further one replaces that which has waited longest."""
+
 WATCHED_RESPONSE_BYTES: Final = 2**16
 """A larger response is dropped if its reader stays below the lowest rate, because it takes the node's memory."""
 

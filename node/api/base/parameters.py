@@ -15,8 +15,8 @@ from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, stall_limit
 from .error_responses import ApiProblem, bad_request
 from .limits import RETRY_AFTER_SECONDS
 
-IS_CROWDED: web.RequestKey[Callable[[], bool]] = web.RequestKey("is_crowded")
-"""Says whether more than half of the places in the request's lane are taken."""
+RATE_FACTOR: web.RequestKey[Callable[[], int]] = web.RequestKey("rate_factor")
+"""Says how many times the lowest rate a request's body needs now."""
 HASH_BYTES = 32
 UINT_MAX = 2**63 - 1
 PRIVACY_PARAMETERS = frozenset({"private", "unpublished", "encrypt", "publish"})
@@ -158,13 +158,10 @@ def check_media_type(request: web.Request, *known: str) -> None:
 
 @asynccontextmanager
 async def receiving_body(request: web.Request, seconds: float) -> AsyncIterator[None]:
-    """Raise 408 in the block if the body stalls for `seconds`, or stays below the lowest rate.
-
-    While the server is crowded, progress earns no time, so slow senders cannot keep its places.
-    """
-    is_crowded = request.get(IS_CROWDED, lambda: False)
+    """Raise 408 in the block if the body stalls for `seconds`, or stays below the lowest rate."""
+    factor = request.get(RATE_FACTOR, lambda: 1)
     try:
-        async with stall_limit(seconds, lambda: 0 if is_crowded() else request.content.total_bytes):
+        async with stall_limit(seconds, lambda: request.content.total_bytes, rate_factor=factor):
             yield
     except TimeoutError:
         raise late_body(seconds) from None

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final, TypeVar
 
-from aiohttp import web
+from aiohttp import StreamReader, web
 
 from ....consensus.enums_and_permissions import Kind
 from ....consensus.payloads import ImageBatch
@@ -150,6 +150,8 @@ class Load:
     downloads: DownloadPlaces = field(default_factory=DownloadPlaces)
     """The zips, tables and large attachments that are being sent."""
     proof_downloads: DownloadPlaces = field(default_factory=DownloadPlaces)
+    bodies: dict[int, tuple[Lane, StreamReader]] = field(default_factory=dict)
+    """The lane and the body of each request in progress."""
 
     @contextmanager
     def taking(self, statements: int) -> Iterator[None]:
@@ -190,6 +192,8 @@ class ApiContext:
     stale_votes: StaleStatements = field(default_factory=lambda: StaleStatements(Kind.CHECKPOINT))
     oldest_waiting: TipCache = field(default_factory=TipCache)
     """Keeps the height of the oldest registration that is not final."""
+    statement_pieces: dict[bytes, bytes] = field(default_factory=dict)
+    """What has arrived of the statements that come in pieces, by their ids."""
     streams: set[Subscription] = field(default_factory=set)
     """The event subscriptions of the clients that are currently connected to `GET /v1/events`."""
 

@@ -1,4 +1,4 @@
-"""Reads the pieces in which large attachments and images are uploaded, and assembles those of images."""
+"""Reads the pieces in which attachments, images and statements are uploaded over a slow line."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ from aiohttp import web
 from ....consensus.withhold_or_erase_requests import FileState
 from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 from ....media.files.file_sources import HEAD_BYTES
+from ...bounded_dict import put_bounded
 from ...keys.image_encryption import is_encrypted_image
 from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import bad_request
+from ..base.error_responses import ApiProblem, bad_request
 from ..base.image_file_storage import storage_error
-from ..base.parameters import path_hash, query_uint, read_body
+from ..base.limits import UNFINISHED_STATEMENTS_MAX
+from ..base.parameters import path_hash, query_uint, read_body, read_hash
 from .bulk_uploads import held_objects
 from .server_config_and_context import context_of
 from .upload_policy import UploadPolicy, waiting_batches
@@ -57,3 +59,31 @@ async def put_image_piece(request: web.Request) -> web.Response:
     return web.json_response(
         {"hash": file.digest.hex(), "size_bytes": file.size_bytes, "received_bytes": received}
     )
+
+
+async def put_statement_piece(request: web.Request) -> web.Response:
+    """Handle `PUT /v1/statements/{id}`: keep a piece of a statement. An empty body only asks how much has arrived."""
+    context, name = context_of(request), path_hash(request, "id")
+    data = await read_body(request, context.config.read_body_seconds)
+    offset = query_uint(request, "offset", 0, maximum=ATTACHMENT_BYTES_MAX)
+    held, limit = context.statement_pieces.get(name, b""), context.node.chain.params.max_statement_bytes
+    if offset > len(held):
+        text = (
+            f"this node has {len(held):,} bytes of the statement, so the upload cannot continue at {offset:,}"
+        )
+        raise ApiProblem(409, "wrong-offset", text, expected=len(held), got=offset)
+    if offset + len(data) > limit:
+        raise ApiProblem(413, "oversized", f"a statement may have at most {limit:,} bytes", expected=limit)
+    if data:
+        held = held[:offset] + data
+        put_bounded(context.statement_pieces, name, held, UNFINISHED_STATEMENTS_MAX, refresh=True)
+    return web.json_response({"received_bytes": len(held)})
+
+
+def uploaded_statement(request: web.Request) -> bytes:
+    """Return the pieces of the statement that the parameter `uploaded` names, or nothing without that parameter."""
+    if (name := request.query.get("uploaded")) is None:
+        return b""
+    if (data := context_of(request).statement_pieces.get(read_hash(name, "uploaded"))) is None:
+        raise ApiProblem(409, "wrong-offset", "this node has no pieces of the statement; send it again")
+    return data

@@ -23,7 +23,7 @@ from ..views.statements import receipt_of
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of, pooled_batch_holds
 from .upload_policy import UploadPolicy, waiting_batches
-from .uploaded_pieces import put_image_piece
+from .uploaded_pieces import put_image_piece, uploaded_statement
 
 ONE: Final = "application/octet-stream"
 MANY: Final = "application/x-facechain-statements"
@@ -40,7 +40,7 @@ async def post_statements(request: web.Request) -> web.Response:
     context = context_of(request)
     check_media_type(request, ONE, MANY)
     # Read the body even if the mempool is full: clients treat an early response as a connection failure.
-    body = await read_body(request, context.config.read_body_seconds)
+    body = await read_body(request, context.config.read_body_seconds) or uploaded_statement(request)
     if request.content_type == MANY:
         _check_room(context, None)
     pool = context.node.pool

@@ -9,6 +9,7 @@ from typing import Final
 
 from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
 from .errors import ClientError, UnreachableError
+from .node_url import is_local_link
 
 START_THE_NODE: Final = "start the node or check the address"
 CHECK_THE_LINE: Final = "check your network connection"
@@ -97,8 +98,6 @@ def _certificate_advice(code: int) -> str:
 
 def _proxy_note(api: str) -> str:
     """Name the proxy variables that the user may have expected to apply, without their values."""
-    from .links import is_local_link
-
     names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
     if not names or is_local_link(api):
         return ""

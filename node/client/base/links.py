@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from ....media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
 from ....media.system.command_lines import join_words
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
+from .node_url import is_local_link as is_local_link  # noqa: PLC0414 - exported
 from .node_url import without_credentials
 
 if TYPE_CHECKING:
@@ -23,16 +22,6 @@ async def batch_link(client: NodeApi, batch_id: bytes) -> BatchLink:
     public = status.content.get("public_url")
     node = public.rstrip("/") if isinstance(public, str) and is_public_address(public) else client.api
     return BatchLink(node=node, batch=batch_id, network=status.network_id)
-
-
-def is_local_link(link: str) -> bool:
-    """Return whether a link or a node's URL leads to the machine on which it is opened, and so is useless elsewhere."""
-    host = (urlsplit(link).hostname or "").rstrip(".")
-    try:
-        address = ip_address(host)
-    except ValueError:
-        return host.rpartition(".")[2] == "localhost"
-    return address.is_loopback or address.is_unspecified
 
 
 def read_link(text: str) -> BatchLink:

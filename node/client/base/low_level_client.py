@@ -120,6 +120,23 @@ class NodeApi(NodeSession):
     async def submit(self, statement: Statement) -> StatementStatus:
         """Send a signed statement to the node. If it breaks a rule, raise NodeRefused with that rule's code."""
         answer = await self._upload("POST", "/v1/statements", statement.encode())
+        return self._accepted(statement, answer)
+
+    async def put_statement_piece(self, statement_id: bytes, offset: int, data: bytes) -> int:
+        """Upload the next piece of an encoded statement, and return how much the node has. Without `data`, only ask."""
+        path, query = f"/v1/statements/{statement_id.hex()}", {"offset": str(offset)}
+        answer = await self._request(
+            "PUT", path, query=query, body=data, content_type=OCTETS, is_repeated=not data
+        )
+        return Fields.of("statement", answer).number("received_bytes")
+
+    async def submit_uploaded(self, statement: Statement) -> StatementStatus:
+        """Do what `submit` does, for a statement whose pieces the node has."""
+        return self._accepted(
+            statement, await self._upload("POST", "/v1/statements", b"", {"uploaded": statement.id.hex()})
+        )
+
+    def _accepted(self, statement: Statement, answer: Any) -> StatementStatus:
         status = StatementStatus.of(answer)
         if status.id != statement.id:
             raise AnswerError("statement: id", expected=statement.id.hex(), got=status.id.hex())
@@ -600,7 +617,7 @@ class NodeApi(NodeSession):
             # Sign in a thread, because a signing command may be slow.
             body = await asyncio.to_thread(sign_references, key, network_id, some)
             try:
-                answer = await self._request("POST", "/v1/references", body=body, content_type=OCTETS)
+                answer = await self._upload("POST", "/v1/references", body)
             except NotFoundError:
                 return 0
             held += Fields.of("references", answer).number("held")

@@ -227,7 +227,7 @@ class NodeSession:
                 content = await self._exchange(request, send, download)
                 return content if octets else read_answer(request, _OK, {}, content)
             except ClientError as error:
-                if method == "GET" and download.has_advanced():
+                if method == "GET" and self._request_seconds is None and download.has_advanced():
                     retries = Retries(self._line, DROP_DELAYS_SECONDS)
                 if not (is_line_failure(error) and retries.delays_seconds):
                     await self._wait_as_told(error, clock() - started)
@@ -297,7 +297,13 @@ class NodeSession:
         if self._token is not None:
             headers["Authorization"] = f"Bearer {self._token}"
         return self._transport.ask(
-            method, path, headers=headers, query=query, body=body, stall_seconds=stall_seconds
+            method,
+            path,
+            headers=headers,
+            query=query,
+            body=body,
+            stall_seconds=stall_seconds,
+            may_repeat=not self._drop_delays_seconds,
         )
 
     async def _check(self, answer: HttpResponse, request: str) -> None:

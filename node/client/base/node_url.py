@@ -1,6 +1,7 @@
 """Validates the URL of a node's HTTP API, and defines its default."""
 
 import re
+from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -34,3 +35,13 @@ def base_url(api: str) -> str:
 def without_credentials(url: str) -> str:
     """Return a URL without its user name and password, for messages and reports."""
     return re.sub(r"(?<=//)[^/]*@", "", url, count=1)
+
+
+def is_local_link(link: str) -> bool:
+    """Return whether a link or a node's URL leads to the machine on which it is opened, and so is useless elsewhere."""
+    host = (urlsplit(link).hostname or "").rstrip(".")
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.rpartition(".")[2] == "localhost"
+    return address.is_loopback or address.is_unspecified

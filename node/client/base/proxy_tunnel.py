@@ -18,6 +18,7 @@ from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 import h11
 
 from .connection_errors import ProxyRefusal
+from .node_url import is_local_link
 
 _PORTS: Final = {"http": 80, "https": 443}
 _ANSWER_BYTES: Final = 2**20
@@ -29,8 +30,6 @@ def proxy_for(host: str, port: int) -> str | None:
     if not (proxy := _variable("https_proxy")):
         return None
     from urllib import request  # slow to import
-
-    from .links import is_local_link
 
     exempt = _variable("no_proxy").replace(",", " ").split()
     if "*" in exempt or is_local_link(f"//{_authority(host, port)}"):

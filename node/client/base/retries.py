@@ -14,7 +14,7 @@ from .connection_errors import is_dropped, is_refused
 from .errors import ClientError, UnreachableError
 
 OUTAGE_SECONDS: Final = 60.0
-"""A request is not repeated if the transfer has made no progress for this long since it first failed."""
+"""A request that timed out is not repeated if the transfer has made no progress for this long since it first failed."""
 QUICK_RETRIES: Final = 4
 """The most repetitions for a node that has not answered yet, since its address may simply be wrong."""
 PROGRESS_BYTES: Final = 2**14
@@ -63,7 +63,7 @@ class Retries:
     def _is_worth_repeating(self, error: ClientError) -> bool:
         if self._failures >= len(self.delays_seconds):
             return False
-        if time.monotonic() - self._first_failure_at >= OUTAGE_SECONDS:
+        if not is_dropped(error) and time.monotonic() - self._first_failure_at >= OUTAGE_SECONDS:
             return False
         if not self._line.has_answered:
             return is_dropped(error) and self._failures < QUICK_RETRIES

@@ -71,10 +71,12 @@ class HttpTransport:
         query: Mapping[str, str] | None = None,
         body: bytes | None = None,
         stall_seconds: float | None = None,
+        may_repeat: bool = True,
     ) -> AsyncIterator[HttpResponse]:
         """Send a request and yield its response, whatever the status. Redirects are not followed.
 
-        `stall_seconds` limits a stall until the response's headers have arrived.
+        `stall_seconds` limits a stall until the response's headers have arrived. A caller that repeats requests
+        itself turns `may_repeat` off, and so learns of every broken connection.
 
         Raises:
             OSError: the server cannot be reached, or closed the connection.
@@ -85,7 +87,7 @@ class HttpTransport:
         if body is not None or method != "GET":
             sent["Content-Length"] = str(len(body or b""))
         request = h11.Request(method=method, target=target, headers=list(sent.items()))
-        connection, response = await self._send(request, body or b"", stall_seconds)
+        connection, response = await self._send(request, body or b"", stall_seconds, may_repeat=may_repeat)
         try:
             yield HttpResponse(connection, response)
         finally:
@@ -95,7 +97,7 @@ class HttpTransport:
                 connection.close()
 
     async def _send(
-        self, request: h11.Request, body: bytes, stall_seconds: float | None
+        self, request: h11.Request, body: bytes, stall_seconds: float | None, *, may_repeat: bool
     ) -> tuple[_HttpConnection, h11.Response]:
         while self._idle:
             connection = self._idle.pop()
@@ -105,7 +107,7 @@ class HttpTransport:
             try:
                 return connection, await connection.ask(request, body, stall_seconds)
             except ConnectionError:
-                if request.method not in REPEATABLE:
+                if not may_repeat or request.method not in REPEATABLE:
                     raise
         connection = _HttpConnection(*await self._connector.connect())
         return connection, await connection.ask(request, body, stall_seconds)

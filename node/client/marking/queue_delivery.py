@@ -25,6 +25,7 @@ from ..base.node_requests import NodeBusy, NodeRefused
 from ..submitting.key_rotation_lookup import NO_ROLE
 from ..submitting.outbox import Outbox
 from ..submitting.pending_erasures import PendingErasures
+from ..submitting.pieces import image_in_pieces
 from ..submitting.statement_signing import check_network, status_if_held
 from ..submitting.submitter import Submitter
 from ..submitting.withdrawn_models import ModelWithdrawnError
@@ -380,7 +381,9 @@ class QueueSender:
                 continue
             try:
                 if is_published:
-                    await self._api.put_object(*contents.popitem())
+                    file = contents.popitem()
+                    if not await image_in_pieces(self._api, *file):
+                        await self._api.put_object(*file)
                 elif self._key.store_references is None:
                     await self._api.put_references(self._key.open(), contents)
                 else:

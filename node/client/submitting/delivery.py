@@ -12,8 +12,8 @@ is signed again, as are those that refer to it. Statements that the node loses a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,10 +22,11 @@ from ....consensus.enums_and_permissions import Kind
 from ....consensus.withhold_or_erase_requests import Erasure, Publication
 from ....media.dataset.attachments import ATTACHMENTS_RECORD
 from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError, UnreachableError
+from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.links import batch_link
 from ..base.node_requests import NodeRefused
 from ..base.responses import Receipt
+from ..base.retries import is_line_failure
 from .attachment_erasure import erasure_name
 from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
@@ -42,6 +43,7 @@ from .daily_quota import quota_warnings
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .lost_batches import BatchWithdrawn, check_not_withdrawn, note_stale_withdrawals, statement_slots
 from .pending_erasures import PendingErasures
+from .pieces import statement_in_pieces
 from .predecessor import UnknownPredecessorError, with_predecessor
 from .sequence_numbers import is_superseded, next_sequence, signing_lock
 from .shared_images import removed_images
@@ -186,7 +188,7 @@ class BatchDelivery:
             await in_thread(self._save_receipt, is_finished=is_finished)
         upload = self._upload.result
         if self.draft.sealed and upload.failed:
-            raise RefusedError(
+            raise upload.failure() or RefusedError(
                 f"{upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
                 f"them: {upload.skipped}"
             )
@@ -651,29 +653,22 @@ class BatchDelivery:
             raise NodeRefused("sequence-taken", f"another statement has the number {statement.sequence}")
 
     async def _send(self, statement: Statement) -> StatementStatus:
-        """Submit a statement, retrying after a drop, and after the node's `Retry-After` until the deadline."""
-        retries = self._client.retries()
+        """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop."""
+        retries, submit = self._client.retries(), self._client.submit
         while True:
             try:
-                with self._deadline_paused():
-                    return await self._client.submit(statement)
-            except NodeRefused as error:
-                seconds = error.retry_after_seconds
-                if seconds is None or seconds > self._seconds_left():
+                return await submit(statement)
+            except ClientError as error:
+                seconds = error.retry_after_seconds if isinstance(error, NodeRefused) else None
+                if is_line_failure(error):
+                    await retries.pause_or_raise(error)
+                    if await statement_in_pieces(self._client, statement):
+                        submit = self._client.submit_uploaded
+                elif seconds is None or seconds > self._seconds_left():
                     raise
-                await pause(seconds)
-            except UnreachableError as error:
-                await retries.pause_or_raise(error)
+                else:
+                    await pause(seconds)
             await self._check_not_superseded(statement)
-
-    @contextmanager
-    def _deadline_paused(self) -> Iterator[None]:
-        """The timeout is for waiting, so the time that a statement takes on the line does not count."""
-        left_seconds = self._seconds_left()
-        try:
-            yield
-        finally:
-            self._deadline = asyncio.get_running_loop().time() + left_seconds
 
     def _seconds_left(self) -> float:
         return self._deadline - asyncio.get_running_loop().time()

@@ -10,7 +10,6 @@ stop the others; a failure of the node does. Either is reported in the result an
 from __future__ import annotations
 
 import asyncio
-import io
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -20,14 +19,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from ....consensus.withhold_or_erase_requests import FileState
-from ....media.dataset.attachments import RecordedFile
 from ...wire.limits import MAX_FILE_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.low_level_client import LOOK_UPS_PER_REQUEST
 from ..base.node_requests import NodeRefused, NotANode
 from ..base.retries import is_line_failure
-from .pieces import fitting_count, send_in_pieces
+from .pieces import fitting_count, image_in_pieces
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -327,14 +325,7 @@ class _Upload:
     async def _put(self, files: list[_File]) -> None:
         client, size_bytes = self._client, sum(len(data) for _, data in files)
         if len(files) == 1 and size_bytes > client.upload_size.value and self._takes_pieces:
-            file = RecordedFile(digest=files[0][0], size_bytes=size_bytes)
-            put, received = (
-                partial(client.put_object_piece, file),
-                partial(client.received_object_bytes, file),
-            )
-            if (offset := await received()) is not None:
-                stream = io.BytesIO(files[0][1])
-                await send_in_pieces(client, stream, size_bytes, offset=offset, put=put, received=received)
+            if await image_in_pieces(client, *files[0]):
                 return
             self._takes_pieces = False
         with client.upload_size.measuring(size_bytes):

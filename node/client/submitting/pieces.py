@@ -5,6 +5,7 @@ Small files share a request. A larger one travels in pieces, and the node says h
 
 from __future__ import annotations
 
+import io
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from itertools import accumulate, takewhile
@@ -14,9 +15,10 @@ from ....media.dataset.attachments import PIECE_BYTES, RecordedFile
 from ....media.files.file_sources import HEAD_BYTES
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError
-from ..base.node_requests import NodeRefused
+from ..base.node_requests import UPLOAD_BYTES_MIN, NodeRefused, NotANode
 
 if TYPE_CHECKING:
+    from ....consensus.statement import Statement
     from ..base.low_level_client import NodeApi
 
 RESTARTS_MAX: Final = 2
@@ -82,6 +84,30 @@ async def attach_in_pieces(
     await send_in_pieces(
         client, stream, file.size_bytes, offset=start, put=put, received=received, advance=advance
     )
+
+
+async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> bool:
+    """Send an image file in pieces. Return False if it must go whole, because it is small or the node is old."""
+    file = RecordedFile(digest=digest, size_bytes=len(data))
+    put, received = partial(client.put_object_piece, file), partial(client.received_object_bytes, file)
+    if len(data) <= client.upload_size.value or (offset := await received()) is None:
+        return False
+    await send_in_pieces(client, io.BytesIO(data), len(data), offset=offset, put=put, received=received)
+    return True
+
+
+async def statement_in_pieces(client: NodeApi, statement: Statement) -> bool:
+    """Do for a statement what `image_in_pieces` does. It must then be submitted with `submit_uploaded`."""
+    data, put = statement.encode(), partial(client.put_statement_piece, statement.id)
+    received = partial(put, 0, b"")
+    if len(data) <= UPLOAD_BYTES_MIN:
+        return False
+    try:
+        offset = await received()
+    except (NodeRefused, NotANode):
+        return False
+    await send_in_pieces(client, io.BytesIO(data), len(data), offset=offset, put=put, received=received)
+    return True
 
 
 def _read(stream: IO[bytes], offset: int, size_bytes: int) -> bytes:

@@ -15,6 +15,7 @@ from ....media.files.image_finder import join_names
 from ..base.asyncio_bridge import in_thread
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from .file_upload import read_again, removed_files
+from .pieces import fitting_count
 from .upload_result import NOT_PUBLISHED, UploadResult
 
 if TYPE_CHECKING:
@@ -106,12 +107,27 @@ async def send_references(
         if folder is None:
             folder = await read_again(draft)
         made = _references(folder, wanted)
-        while some := await in_thread(dict, islice(made, REFERENCES_AT_ONCE)):
-            held += await client.put_references(key, some)
+        while some := await in_thread(lambda: list(islice(made, REFERENCES_AT_ONCE))):
+            held += await _put_references(client, key, some)
     except ClientError as error:
         why += f"; not all references were sent: {error.diagnostics()}"
         return UploadResult(skipped=why, references=held).after(error).to_json()
     return UploadResult(skipped=why, references=held).to_json()
+
+
+async def _put_references(client: NodeApi, key: LedgerKey, items: list[tuple[bytes, bytes]]) -> int:
+    held, retries = 0, client.retries()
+    while items:
+        some = items[: fitting_count((len(data) for _, data in items), client.upload_size.value) or 1]
+        try:
+            with client.upload_size.measuring(sum(len(data) for _, data in some)):
+                held += await client.put_references(key, dict(some))
+        except ClientError as error:
+            await retries.pause_or_raise(error)
+        else:
+            retries.reset()
+            items = items[len(some) :]
+    return held
 
 
 def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
