@@ -26,14 +26,16 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     from ...node.client.auditing.image.image_reading import open_image
     from ...node.client.base.api_tokens import ask_node
 
-    trusted, keeper = network_and_trust_store(trust_network, data_dir)
+    trusted, trust_store = network_and_trust_store(trust_network, data_dir)
     named = hash_or_file(subject)
     if isinstance(named, bytes):
         return ask_node(
-            api, data_dir, lambda client: audit_hash(client, named, trusted=trusted, keeper=keeper)
+            api, data_dir, lambda client: audit_hash(client, named, trusted=trusted, keeper=trust_store)
         )
     image = open_image(named)
-    return ask_node(api, data_dir, lambda client: audit_image(client, image, trusted=trusted, keeper=keeper))
+    return ask_node(
+        api, data_dir, lambda client: audit_image(client, image, trusted=trusted, keeper=trust_store)
+    )
 
 
 def detect_each(

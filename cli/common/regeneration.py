@@ -126,7 +126,7 @@ def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) 
     return RegenerationPolicy(
         regenerate=regenerate,
         seed=_parsed_seed(means.seed),
-        open_generator=lambda story, seed: partial(generators.compare, story, seed),
+        open_generator=lambda provenance, seed: partial(generators.compare, provenance, seed),
     )
 
 
@@ -147,17 +147,17 @@ class _Generators:
         )
 
     def regenerate(
-        self, story: Provenance, seed: bytes, record: Record, pixels: Pixels | None
+        self, provenance: Provenance, seed: bytes, record: Record, pixels: Pixels | None
     ) -> Regeneration:
         from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage
 
         registered = RegisteredImage(
             pixel_hash=record.pixel_hash,
-            model=b"" if story.model is None else story.model.stage.artifact,
+            model=b"" if provenance.model is None else provenance.model.stage.artifact,
             seed=seed,
             index=record.generator_index,
-            micro_batch=story.header.micro_batch,
-            details=generation_details(story) or {"sampling": "not shown"},  # options are never guessed
+            micro_batch=provenance.header.micro_batch,
+            details=generation_details(provenance) or {"sampling": "not shown"},  # options are never guessed
         )
         try:
             return self._regenerator.regenerate(registered, None if pixels is None else pixels.to_array())
@@ -170,17 +170,17 @@ class _Generators:
             if self._means.generator is None and self._means.checkpoint is None:
                 cause = "the registered model is not built in, and its file was not named"
             raise UsageError(
-                f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(story, registered.model)
+                f"{cause}; {CANNOT_REGENERATE}", advice=_how_to_get(provenance, registered.model)
             ) from error
 
     def compare(
-        self, story: Provenance, seed: bytes, record: Record, image: AuditedImage | None
+        self, provenance: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Reproduction:
         from ...node.client.auditing.image.image_reading import registered_pixels
         from ...node.client.auditing.image.regeneration_result import Reproduction, outcome_of
 
         pixels = registered_pixels(image, record.pixel_hash)
-        found = self.regenerate(story, seed, record, pixels)
+        found = self.regenerate(provenance, seed, record, pixels)
         outcome = outcome_of(
             difference_levels=found.difference_levels,
             tolerance_levels=found.tolerance_levels,
@@ -192,15 +192,15 @@ class _Generators:
             regenerated=outcome,
             error=_why_undecided(found) if outcome is None else None,
             text=describe_regeneration(found)
-            + ("" if found.is_exact else f". {explain_difference(found, story)}"),
+            + ("" if found.is_exact else f". {explain_difference(found, provenance)}"),
             difference_levels=found.difference_levels,
         )
 
 
-def _how_to_get(story: Provenance, model: bytes) -> str:
+def _how_to_get(provenance: Provenance, model: bytes) -> str:
     from ...media.dataset.published_model import PublishedModel
 
-    if (published := PublishedModel.of(story)) is None:
+    if (published := PublishedModel.of(provenance)) is None:
         return f"ask its author, and pass the one with SHA-256 {model.hex()} as --generator"
     return f"get it with `facechain fetch LINK --include-model`, and pass that folder's {published.name} as --generator"
 
@@ -254,16 +254,16 @@ def _computer(details: Mapping[str, str]) -> str:
     return " with ".join([f"{details.get('device', 'an unknown device'):.40}", *libraries])
 
 
-def _seed(story: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
+def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
     from ...media.portraits.recipe import CannotRegenerate, checked_seed
     from ...node.client.auditing.image.published_seed import published_seed
     from ...node.client.base.api_tokens import ask_node
 
     seed = _parsed_seed(given)
-    if seed is None and story.header.public:
-        seed = ask_node(api, data_dir, lambda client: published_seed(client, story.batch))
+    if seed is None and provenance.header.public:
+        seed = ask_node(api, data_dir, lambda client: published_seed(client, provenance.batch))
     try:
-        return checked_seed(story, seed)
+        return checked_seed(provenance, seed)
     except CannotRegenerate as error:
         raise UsageError(f"{error.message}; {CANNOT_REGENERATE}", advice=error.hint) from error
 

@@ -267,8 +267,10 @@ def provenance_json(story: Provenance) -> dict[str, Any]:
     }
 
 
-def _review_json(story: Provenance) -> dict[str, Any] | None:
-    review = story.model and declared_review(story.model.stage.details, story.record.pixel_hash)
+def _review_json(provenance: Provenance) -> dict[str, Any] | None:
+    review = provenance.model and declared_review(
+        provenance.model.stage.details, provenance.record.pixel_hash
+    )
     return {"checked": review.is_checked, "faces_kept": review.faces_kept} if review else None
 
 
@@ -287,8 +289,8 @@ def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
     }
 
 
-def _is_covered(story: Provenance) -> bool:
-    return story.checkpoint_height is not None and story.checkpoint_height >= story.height
+def _is_covered(provenance: Provenance) -> bool:
+    return provenance.checkpoint_height is not None and provenance.checkpoint_height >= provenance.height
 
 
 def audit_lines(
@@ -361,34 +363,38 @@ def brief_rows(
     """Yield the authors, the title and the terms of verified registrations, and any warning about their stages."""
     # The start of a key could be imitated, so an author without a name gets the whole key.
     authors = (
-        author_text(story.author, story.author_name) if story.author_name else f"key {story.author.hex()}"
-        for story in stories
+        author_text(provenance.author, provenance.author_name)
+        if provenance.author_name
+        else f"key {provenance.author.hex()}"
+        for provenance in stories
     )
     yield from (("author", author) for author in dict.fromkeys(authors))
     if batch is not None:
         title = title_of(stories[0])
         yield "batch", batch.hex()[:SHORT_ID_DIGITS] + (f' "{title}"' if title else "")
-    yield from dict.fromkeys(("terms", registered_terms(story) or "not stated") for story in stories)
     yield from dict.fromkeys(
-        (fact.stage.stage_type.label, _stage_line(fact, story.author))
-        for story in stories
-        for fact in story.stages
+        ("terms", registered_terms(provenance) or "not stated") for provenance in stories
+    )
+    yield from dict.fromkeys(
+        (fact.stage.stage_type.label, _stage_line(fact, provenance.author))
+        for provenance in stories
+        for fact in provenance.stages
         if fact.retractions or epsilon_warning(dict(fact.stage.details))
     )
     if stories and not is_trusted:
         yield "network", f"{stories[0].network_name} {stories[0].network_id.hex()} (not confirmed)"
 
 
-def _brief_image_rows(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
+def _brief_image_rows(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
     from ...media.marks.generator_model import model_label, name_in, version_in
 
-    author, *others = brief_rows([story], batch=story.batch, is_trusted=audit.network_trusted)
+    author, *others = brief_rows([provenance], batch=provenance.batch, is_trusted=audit.network_trusted)
     yield author
-    yield "date", date_text(story.not_after_ms)
-    if story.model is not None and story.has_replaced_faces:
-        yield "review", describe_review(story.model.stage.details, story.record.pixel_hash)
-    elif story.model is not None:
-        yield "model", model_label(name_in(story.model.stage), version_in(story.model.stage))
+    yield "date", date_text(provenance.not_after_ms)
+    if provenance.model is not None and provenance.has_replaced_faces:
+        yield "review", describe_review(provenance.model.stage.details, provenance.record.pixel_hash)
+    elif provenance.model is not None:
+        yield "model", model_label(name_in(provenance.model.stage), version_in(provenance.model.stage))
     yield from others
 
 
@@ -434,23 +440,23 @@ def _match_lines(audit: Audit) -> Iterator[str]:
 
 
 def _claim_row(claim: AuditedRegistration) -> tuple[str, str, str]:
-    story = claim.story
-    if story is None:
+    provenance = claim.story
+    if provenance is None:
         failure = claim.verdict.failure
         return "", "", f"failed: {failure.name}" if failure else ""
-    author = f"{story.author.hex()} {story.author_name or ''}".rstrip()
-    return author, str(story.height), "" if claim.judged is None else claim.judged.result.value
+    author = f"{provenance.author.hex()} {provenance.author_name or ''}".rstrip()
+    return author, str(provenance.height), "" if claim.judged is None else claim.judged.result.value
 
 
-def _file_row(audit: Audit, story: Provenance) -> Iterator[tuple[str, object]]:
+def _file_row(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
     from ...consensus.withhold_or_erase_requests import Publication
 
     if (key := audit.erased_by) is not None:
         yield (
             "file",
-            f"erased at the request of {'its author' if key == story.author else f'key {key.hex()}'}",
+            f"erased at the request of {'its author' if key == provenance.author else f'key {key.hex()}'}",
         )
-    elif story.publication is Publication.UNPUBLISHED:
+    elif provenance.publication is Publication.UNPUBLISHED:
         yield "file", "not published"
 
 
@@ -472,14 +478,14 @@ def batch_rows(
     batch: RegisteredBatch, *, is_trusted: bool, is_from_link: bool = False
 ) -> Iterator[tuple[str, object]]:
     """Yield the rows on a batch's registration. Where its parts differ in author or model, each is shown."""
-    stories, first = [part.provenance for part in batch.parts], batch.provenance
-    yield "batch", batch.id.hex() + (f", in {len(stories)} parts" if len(stories) > 1 else "")
+    provenances, first = [part.provenance for part in batch.parts], batch.provenance
+    yield "batch", batch.id.hex() + (f", in {len(provenances)} parts" if len(provenances) > 1 else "")
     if title := title_of(first):
         yield "title", title
-    for story in {story.author: story for story in stories}.values():
-        yield from _author_rows(story)
+    for provenance in {provenance.author: provenance for provenance in provenances}.values():
+        yield from _author_rows(provenance)
     yield from dict.fromkeys(
-        row for story in stories for row in _model_rows(story) if row[1] not in _EMPTY_VALUES
+        row for provenance in provenances for row in _model_rows(provenance) if row[1] not in _EMPTY_VALUES
     )
     trust = "from the link" if is_from_link else _trust("--trust-network", is_trusted=is_trusted)
     yield "network", f"{first.network_name} {first.network_id.hex()} ({trust})"
@@ -492,79 +498,90 @@ def _trust(option: str, *, is_trusted: bool) -> str:
     return "trusted" if is_trusted else f"not confirmed: give the network that you trust with {option}"
 
 
-def _author_rows(story: Provenance) -> Iterator[tuple[str, object]]:
+def _author_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.not_found_reliability import format_iso_time
 
     yield (
         "registered by",
-        f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex(),
+        f"{provenance.author_name}, key {provenance.author.hex()}"
+        if provenance.author_name
+        else provenance.author.hex(),
     )
     yield (
         "registered",
-        f"between {format_iso_time(story.not_before_ms)} and {format_iso_time(story.not_after_ms)}",
+        f"between {format_iso_time(provenance.not_before_ms)} and {format_iso_time(provenance.not_after_ms)}",
     )
 
 
-def _provenance_rows(story: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
+def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
     from ...consensus.image_records import NO_CLUSTER
 
-    record, header = story.record, story.header
-    yield from _author_rows(story)
-    yield "position", f"image {story.record_index + 1} of {header.record_count} in batch {story.batch.hex()}"
-    if title := title_of(story):
+    record, header = provenance.record, provenance.header
+    yield from _author_rows(provenance)
+    yield (
+        "position",
+        f"image {provenance.record_index + 1} of {header.record_count} in batch {provenance.batch.hex()}",
+    )
+    if title := title_of(provenance):
         yield "batch title", title
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
-    yield from _model_rows(story)
-    yield "block", f"{story.height} ({short(story.block_hash.hex())})"
-    yield "confirmations", f"{story.confirmations}, as of block {story.tip_height}"
+    yield from _model_rows(provenance)
+    yield "block", f"{provenance.height} ({short(provenance.block_hash.hex())})"
+    yield "confirmations", f"{provenance.confirmations}, as of block {provenance.tip_height}"
     covered = (
-        f"covered by the checkpoint at height {story.checkpoint_height}"
-        if _is_covered(story)
+        f"covered by the checkpoint at height {provenance.checkpoint_height}"
+        if _is_covered(provenance)
         else _NO_CHECKPOINT
     )
     yield "checkpoint", covered
-    yield "withdrawn", _retracted(story)
-    yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
-    yield "attested", _attested(story)
-    yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
+    yield "withdrawn", _retracted(provenance)
+    yield (
+        "key disputed",
+        "no" if provenance.disputed_since is None else f"from height {provenance.disputed_since}",
+    )
+    yield "attested", _attested(provenance)
+    yield "network", f"{provenance.network_name} {provenance.network_id.hex()} ({trust})"
 
 
-def _model_rows(story: Provenance) -> Iterator[tuple[str, object]]:
+def _model_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
     """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
     from ...consensus.enums_and_permissions import StageType
 
-    yield "edited with" if story.has_covered_faces else "model", _stage_line(story.model, story.author)
-    if has_declared_origin(story):
+    yield (
+        "edited with" if provenance.has_covered_faces else "model",
+        _stage_line(provenance.model, provenance.author),
+    )
+    if has_declared_origin(provenance):
         yield DECLARED_ORIGIN
-    if terms := registered_terms(story):
+    if terms := registered_terms(provenance):
         yield "terms", terms
-    if story.model is not None and STAND_INS in dict(story.model.stage.details):
-        yield "new faces", _stand_ins_line(story.model.stage)
-    if story.model is not None and story.has_replaced_faces:
-        yield "review", describe_review(story.model.stage.details, story.record.pixel_hash)
+    if provenance.model is not None and STAND_INS in dict(provenance.model.stage.details):
+        yield "new faces", _stand_ins_line(provenance.model.stage)
+    if provenance.model is not None and provenance.has_replaced_faces:
+        yield "review", describe_review(provenance.model.stage.details, provenance.record.pixel_hash)
     for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
-        stages = story.of_type(kind)
+        stages = provenance.of_type(kind)
         for fact in stages:
-            yield name, _stage_line(fact, story.author)
-        if not stages and not story.has_covered_faces:
+            yield name, _stage_line(fact, provenance.author)
+        if not stages and not provenance.has_covered_faces:
             yield name, _NO_RECORD
-    if _may_lack_reports(story):
+    if _may_lack_reports(provenance):
         yield "privacy", "there may be more reports than a proof holds; the model's page says so if there are"
-    if story.filter is not None or not story.has_covered_faces:
-        yield "release filter", _stage_line(story.filter, story.author)
+    if provenance.filter is not None or not provenance.has_covered_faces:
+        yield "release filter", _stage_line(provenance.filter, provenance.author)
 
 
-def _may_lack_reports(story: Provenance) -> bool:
+def _may_lack_reports(provenance: Provenance) -> bool:
     """Return whether the measurements in a proof fill one of the quotas with which a node chooses them."""
     from ...consensus.audit import extract_provenance as quotas
     from ...consensus.enums_and_permissions import StageType
 
-    reports = Counter(fact.author for fact in story.of_type(StageType.PRIVACY))
+    reports = Counter(fact.author for fact in provenance.of_type(StageType.PRIVACY))
     if max(reports.values(), default=0) >= quotas.MEASUREMENTS_EACH:
         return True
-    own = None if story.model is None else story.model.author
-    others = sum(fact.author != own for kind in quotas.MEASUREMENTS for fact in story.of_type(kind))
+    own = None if provenance.model is None else provenance.model.author
+    others = sum(fact.author != own for kind in quotas.MEASUREMENTS for fact in provenance.of_type(kind))
     return others >= quotas.THIRD_PARTY_MEASUREMENTS_REPORTED
 
 
@@ -621,18 +638,18 @@ def _stage_summary(stage: Stage) -> str:
     return f"{name} ({', '.join(details)})" if details else name
 
 
-def _retracted(story: Provenance) -> str:
-    if story.retracted_height:
-        return f"the whole batch, at height {story.retracted_height}"
-    reasons = "; ".join(f"{reason} ({author.hex()})" for author, reason in story.record_retractions)
-    return reasons or (NONE_SHOWN if story.attested_keys is None else NONE)
+def _retracted(provenance: Provenance) -> str:
+    if provenance.retracted_height:
+        return f"the whole batch, at height {provenance.retracted_height}"
+    reasons = "; ".join(f"{reason} ({author.hex()})" for author, reason in provenance.record_retractions)
+    return reasons or (NONE_SHOWN if provenance.attested_keys is None else NONE)
 
 
-def _attested(story: Provenance) -> str:
-    by = ["its own author, which proves nothing"] if story.attested_by_own_author else []
-    by = [author.hex() for author in story.attestations] + by
-    more = (story.attested_keys or 0) - len(by)
+def _attested(provenance: Provenance) -> str:
+    by = ["its own author, which proves nothing"] if provenance.attested_by_own_author else []
+    by = [author.hex() for author in provenance.attestations] + by
+    more = (provenance.attested_keys or 0) - len(by)
     if more > 0 and not by:
         return f"no attestation counts ({more} by disputed keys, or not shown)"
     by += [f"not counting {more} more (disputed, or not shown)"] if more > 0 else []
-    return f"by {', '.join(by)}" if by else NONE_SHOWN if story.attested_keys is None else NONE
+    return f"by {', '.join(by)}" if by else NONE_SHOWN if provenance.attested_keys is None else NONE

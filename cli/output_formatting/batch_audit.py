@@ -130,8 +130,8 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
     elif not found.withdrawals_proven:
         lines.append(WITHDRAWALS_UNPROVEN)
     lines += newer_version_lines(found.newer_version)
-    stories = [part.provenance for part in found.batch.parts]
-    return [*lines, *facts(brief_rows(stories, batch=found.batch.id, is_trusted=found.network_trusted))]
+    provenances = [part.provenance for part in found.batch.parts]
+    return [*lines, *facts(brief_rows(provenances, batch=found.batch.id, is_trusted=found.network_trusted))]
 
 
 def _brief_reason(found: BatchAudit) -> str | None:

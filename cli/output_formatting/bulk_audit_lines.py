@@ -136,17 +136,17 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
         cells["pixel_hash"] = "" if audit.image.pixel_hash is None else audit.image.pixel_hash.hex()
     if audit is not None and audit.likeness is not None:
         cells["match_distance"] = audit.likeness.distance
-    story = None if audit is None or audit.primary is None else audit.primary.story
-    if story is not None:
+    provenance = None if audit is None or audit.primary is None else audit.primary.story
+    if provenance is not None:
         cells |= {
-            "network": story.network_id.hex(),
-            "author": story.author.hex(),
-            "batch": story.batch.hex(),
-            "record_index": story.record_index,
-            "block": story.height,
-            "not_before_ms": story.not_before_ms,
-            "not_after_ms": story.not_after_ms,
-            "terms": registered_terms(story) or "",
+            "network": provenance.network_id.hex(),
+            "author": provenance.author.hex(),
+            "batch": provenance.batch.hex(),
+            "record_index": provenance.record_index,
+            "block": provenance.height,
+            "not_before_ms": provenance.not_before_ms,
+            "not_after_ms": provenance.not_after_ms,
+            "terms": registered_terms(provenance) or "",
         }
     return _csv([cells.get(name, "") for name in columns], delimiter)
 

@@ -132,9 +132,9 @@ def brief_loose_lines(found: LooseAudit, *, is_offline: bool) -> list[str]:
         lines.append(proof_age_line((share.batch for share in found.shares), withdrawals_proven=False))
     if found.unnamed_parts:
         lines.append(_more_batches(found))
-    stories = [part.provenance for share in found.shares for part in share.batch.parts]
+    provenances = [part.provenance for share in found.shares for part in share.batch.parts]
     batch = None if only is None else only.batch.id
-    return [*lines, *facts(brief_rows(stories, batch=batch, is_trusted=found.network_trusted))]
+    return [*lines, *facts(brief_rows(provenances, batch=batch, is_trusted=found.network_trusted))]
 
 
 def _more_batches(found: LooseAudit) -> str:

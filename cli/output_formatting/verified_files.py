@@ -22,7 +22,7 @@ class VerifiedFiles:
 
     def __init__(self) -> None:
         self._headlines: Counter[str] = Counter()
-        self._stories: dict[bytes, Provenance] = {}
+        self._provenances: dict[bytes, Provenance] = {}
         """The provenance of one file of each batch. Batches of one author and model can differ in their terms."""
         self._caveats = dict.fromkeys((ONLY_A_CLAIM, _MAY_BE_WITHDRAWN, FROM_LINK), False)
         self._is_trusted = True
@@ -34,7 +34,7 @@ class VerifiedFiles:
         """Count a verified file, whose registration has the provenance `story`."""
         found = audit.reproduction
         self._headlines[plain_headline(headline(audit)) + reproduction_note(found)] += 1
-        self._stories[story.batch] = story
+        self._provenances[story.batch] = story
         self._caveats[ONLY_A_CLAIM] |= found is None or not found.is_proven
         self._caveats[_MAY_BE_WITHDRAWN] |= story.attested_keys is None
         self._caveats[FROM_LINK] |= is_from_link
@@ -45,5 +45,5 @@ class VerifiedFiles:
         return [
             *(f"VERIFIED  {images_text(count)}  {text}" for text, count in self._headlines.items()),
             *(caveat for caveat, applies in self._caveats.items() if applies),
-            *facts(brief_rows(list(self._stories.values()), batch=None, is_trusted=self._is_trusted)),
+            *facts(brief_rows(list(self._provenances.values()), batch=None, is_trusted=self._is_trusted)),
         ]

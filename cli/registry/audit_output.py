@@ -176,10 +176,10 @@ class AuditOutput(AuditListener):
         audit = item.audit
         if not self.counts_verified_files or self.has_lines or item.exit_code is not ExitCode.OK:
             return False
-        if audit is None or audit.primary is None or (story := audit.primary.story) is None:
+        if audit is None or audit.primary is None or (provenance := audit.primary.story) is None:
             return False
         if self._is_plain:  # any other folder gets a report
-            self._counted.add(audit, story, is_from_link=item.network_from_link)
+            self._counted.add(audit, provenance, is_from_link=item.network_from_link)
         return True
 
     def release(self, *, is_exact: bool = False) -> None:

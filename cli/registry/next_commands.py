@@ -43,8 +43,12 @@ class NextCommands:
         """Remember the batches whose registered files hold more than pixels."""
         image = None if item.audit is None else item.audit.image
         if item.audit is not None and image is not None and not image.is_bare_png:
-            stories = (claim.story for claim in item.audit.claims if claim.story is not None)
-            self._marked.update(story.batch for story in stories if story.record.file_hash == image.file_hash)
+            provenances = (claim.story for claim in item.audit.claims if claim.story is not None)
+            self._marked.update(
+                provenance.batch
+                for provenance in provenances
+                if provenance.record.file_hash == image.file_hash
+            )
 
     def fetch_exact(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> str | None:
         """Return the command that writes an exact folder of the batch in `path`, or None if none can."""

@@ -246,23 +246,25 @@ def judge_copy(
         may_be_source: the registered image is only partly AI-generated, and may have been made from this one.
         is_part: only a part of the image matches, and the rest shows something else.
     """
-    story = None if original.primary is None else original.primary.story
-    if story is None or original.result is Result.UNVOUCHED:
+    provenance = None if original.primary is None else original.primary.story
+    if provenance is None or original.result is Result.UNVOUCHED:
         return replace(original, search=search)
     relation = (
         "altered copy of" if is_confirmed else "resembles" if is_similar else "carries the watermark of"
     )
     if is_part:
         relation = "contains" if is_confirmed else "in one part resembles"
-    headline = f"{relation} registered image {story.record.pixel_hash.hex()}, {how}"
+    headline = f"{relation} registered image {provenance.record.pixel_hash.hex()}, {how}"
     is_valid = original.result is Result.VERIFIED
-    if is_valid and story.is_composite:
+    if is_valid and provenance.is_composite:
         headline += "; that image is partly AI-generated" + (
             ", and this may be its source" if may_be_source else ""
         )
     if against := objections(original.reasons):
         headline += (
-            f"; {against}" if is_valid else f"; that one was registered as {story.claimed_as}, but {against}"
+            f"; {against}"
+            if is_valid
+            else f"; that one was registered as {provenance.claimed_as}, but {against}"
         )
     found = replace(original, headline=headline, search=search)
     if may_be_copy and not is_valid:
@@ -322,8 +324,8 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
             reasons=(Reason(cause=Cause.LAYER_FAILED, severity=Severity.BAD, text=text),),
             seen=seen,
         )
-    story, voucher = read_provenance(evidence), covering_trust_anchor(evidence, own, headers)
-    reasons = reasons_of(story)
+    provenance, voucher = read_provenance(evidence), covering_trust_anchor(evidence, own, headers)
+    reasons = reasons_of(provenance)
     result = result_of(reasons)
     if voucher is None:
         result, reasons = Result.UNVOUCHED, (*reasons, _no_anchor_reason(evidence, own))
@@ -332,7 +334,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: TrustAnchors) -> Judg
     return JudgedClaim(
         result=result,
         verdict=verdict,
-        story=story,
+        story=provenance,
         voucher=voucher,
         as_of_ms=anchor.header.time_ms,
         reasons=reasons,

@@ -72,8 +72,10 @@ class SharedProof:
             )
         except ConsensusError:
             return None
-        story = replace(self.provenance, record=record, record_index=item.index)
-        return replace(self.claim, story=story, verdict=restate_checks(self.claim.verdict, story, subject))
+        provenance = replace(self.provenance, record=record, record_index=item.index)
+        return replace(
+            self.claim, story=provenance, verdict=restate_checks(self.claim.verdict, provenance, subject)
+        )
 
     def _are_absent(self, encoded: bytes, index: int, record: Record) -> bool:
         counts = Counts.of(unpack(encoded, max_bytes=MAX_EVIDENCE_BYTES))

@@ -158,13 +158,13 @@ def _file_note(lookup: Lookup) -> str | None:
 
     The file may have been erased from the nodes, or its author may have registered only its hashes.
     """
-    story = lookup.provenance
-    if story is None:
+    provenance = lookup.provenance
+    if provenance is None:
         return None
-    if erased_by(story, (claim.story for claim in lookup.judgement.claims)) is not None:
+    if erased_by(provenance, (claim.story for claim in lookup.judgement.claims)) is not None:
         return "The registered file was erased from the nodes. That does not withdraw its registration."
     is_open = lookup.match is not None and lookup.match.comparison is None and not lookup.match.lacks_detail
-    if is_open and story.publication is Publication.UNPUBLISHED:
+    if is_open and provenance.publication is Publication.UNPUBLISHED:
         return (
             "The registered file is not published. Its author's own node may be able to confirm the match if you send "
             "it the image, on its page /detect or with `facechain detect --upload`."

@@ -365,13 +365,13 @@ async def _follow_watermarks(registry: Registry, found: Lookup) -> Lookup:
         original = (
             found.judgement if candidate.pixel_hash in own else await registry.judge_original(candidate)
         )
-        if original.primary and (story := original.primary.story) and _is_proven(candidate, original):
+        if original.primary and (provenance := original.primary.story) and _is_proven(candidate, original):
             images.append(
                 WatermarkedImage(
                     watermark=watermark,
                     candidate=candidate,
                     judgement=original,
-                    provenance=story,
+                    provenance=provenance,
                     result=original.primary.result,
                 )
             )

@@ -154,12 +154,12 @@ class AsyncNodeClient:
         A public image of the built-in `portraits` is also generated again, and the audit fails if it differs. With
         `regenerate=True`, a `ClientError` is raised if that cannot be tried. False turns it off.
         """
-        keeper = self._trust_store()
+        trust_store = self._trust_store()
         if isinstance(image, str):
-            found = await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=keeper)
+            found = await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=trust_store)
         else:
             found = await audit_image(
-                self.api, await in_thread(_read, image), trusted=self._trusted, keeper=keeper
+                self.api, await in_thread(_read, image), trusted=self._trusted, keeper=trust_store
             )
         return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
 

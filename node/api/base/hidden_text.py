@@ -180,15 +180,17 @@ class HiddenText:
         return replace(fact, stage=self.stage(fact.id, fact.stage), retractions=withdrawals)
 
     def _claim(self, claim: JudgedClaim) -> JudgedClaim:
-        if (story := claim.story) is None:
+        if (provenance := claim.story) is None:
             return claim
         shown = replace(
-            story,
-            stages=tuple(map(self.fact, story.stages)),
-            batch_retractions=self.withdrawals(story.batch, None, story.batch_retractions),
-            record_retractions=self.withdrawals(story.batch, story.record_index, story.record_retractions),
+            provenance,
+            stages=tuple(map(self.fact, provenance.stages)),
+            batch_retractions=self.withdrawals(provenance.batch, None, provenance.batch_retractions),
+            record_retractions=self.withdrawals(
+                provenance.batch, provenance.record_index, provenance.record_retractions
+            ),
         )
-        signed = reasons_of(story)
+        signed = reasons_of(provenance)
         others = (reason for reason in claim.reasons if reason not in signed)
         return replace(claim, story=shown, reasons=(*reasons_of(shown), *others))
 

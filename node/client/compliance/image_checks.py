@@ -132,9 +132,10 @@ class CopyTracer:
             keeper=self.keeper,
             trustmarks=self.trustmarks,
         )
-        stories = (claim.story for claim in (await look_up(registry)).judgement.claims)
+        provenances = (claim.story for claim in (await look_up(registry)).judgement.claims)
         return any(
-            story is not None and (story.batch, story.record) == (self.batch, record) for story in stories
+            provenance is not None and (provenance.batch, provenance.record) == (self.batch, record)
+            for provenance in provenances
         )
 
 

@@ -95,11 +95,11 @@ async def fetch_and_remember(
     # 1. Verify the registration.
     source = await replace(trust, client=trust.node.persistent()).find(batch)
     async with trust.of(source) as there:
-        client, keeper = there.node.persistent(), there.keeper
+        client, trust_store = there.node.persistent(), there.keeper
         try:
             read = read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch
             found = await read(
-                client, source.batch, trusted=there.trusted, keeper=keeper, on_progress=on_progress
+                client, source.batch, trusted=there.trusted, keeper=trust_store, on_progress=on_progress
             )
             # 2. Refuse what is not available.
             _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
@@ -114,12 +114,12 @@ async def fetch_and_remember(
             # 4. Fill the folder.
             if isinstance(tree, AuthorsFolder):
                 fetched = await _fill_tree(
-                    folder, found, client, keeper, tree, count=count, on_progress=on_progress
+                    folder, found, client, trust_store, tree, count=count, on_progress=on_progress
                 )
             else:
                 fetched = tree.added_to(
                     await _fill(
-                        folder, found, client, keeper, link=link, count=count, on_progress=on_progress
+                        folder, found, client, trust_store, link=link, count=count, on_progress=on_progress
                     )
                 )
             fetched = replace(fetched, newer_version=await newer_version(client, found.parts[0].id))
@@ -241,7 +241,7 @@ async def _fill(
     folder: Path,
     batch: RegisteredBatch,
     client: NodeApi | None,
-    keeper: TrustStore | None,
+    trust_store: TrustStore | None,
     *,
     link: str | None,
     count: int | None,
@@ -263,7 +263,7 @@ async def _fill(
             if client is None:
                 files.undeleted += files.earlier[stem]
             else:
-                await _confirm_gone(client, gone[stem], keeper)
+                await _confirm_gone(client, gone[stem], trust_store)
                 await in_thread(files.remove, gone[stem])
         saved = await _save_proof(folder / PROOF_FILE, batch, client)
         with closing(files):
@@ -283,7 +283,7 @@ async def _fill_tree(
     folder: Path,
     batch: RegisteredBatch,
     client: NodeApi,
-    keeper: TrustStore | None,
+    trust_store: TrustStore | None,
     tree: AuthorsFolder,
     *,
     count: int | None,
@@ -299,7 +299,7 @@ async def _fill_tree(
     )
     wanted += (image for image in rest if image.stem in files.earlier)
     for stem in sorted(gone.keys() & files.earlier.keys()):
-        await _confirm_gone(client, gone[stem], keeper)
+        await _confirm_gone(client, gone[stem], trust_store)
         await in_thread(files.remove, gone[stem])
     saved = await _save_proof(folder / OWN_PROOF, batch, client)
     with closing(files):
@@ -309,7 +309,7 @@ async def _fill_tree(
         client,
         files,
         gone=gone.values(),
-        confirm_gone=partial(_confirm_gone, client, keeper=keeper),
+        confirm_gone=partial(_confirm_gone, client, trust_store=trust_store),
         unwanted=unwanted,
         on_progress=on_progress,
     )
@@ -410,14 +410,14 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
             )
 
 
-async def _confirm_gone(client: NodeApi, image: BatchMember, keeper: TrustStore | None) -> None:
+async def _confirm_gone(client: NodeApi, image: BatchMember, trust_store: TrustStore | None) -> None:
     """Demand the proof of a withdrawal or erasure, so that a node's word alone deletes no file."""
     if image.part.claim.result is Result.WITHDRAWN:
         return
     found = await audit_hash(
-        client, image.record.pixel_hash, trusted=image.part.provenance.network_id, keeper=keeper
+        client, image.record.pixel_hash, trusted=image.part.provenance.network_id, keeper=trust_store
     )
-    if not await is_proven_gone(client, image, found, keeper):
+    if not await is_proven_gone(client, image, found, trust_store):
         raise CheckFailedError(
             f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
             advice="ask another node",

@@ -216,18 +216,18 @@ async def _list_part(client: NodeApi, part: bytes) -> _ListedPart:
 
 
 async def _evidence_at_tip(
-    client: NodeApi, parts: Sequence[_ListedPart], trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi, parts: Sequence[_ListedPart], trusted: bytes | None, trust_store: TrustStore | None
 ) -> tuple[BatchEvidence, TrustAnchors]:
     """Download proofs that lead to the node's newest block, and extend the auditor's headers to that block."""
     for _ in range(TIP_TRIES):
         evidence = await _evidence(parts, client.evidence)
         proofs = [part.evidence for part in evidence.parts]
         genesis = genesis_of(proofs[0])
-        if keeper is None or genesis is None or genesis.network_id != keeper.network_id:
+        if trust_store is None or genesis is None or genesis.network_id != trust_store.network_id:
             return evidence, TrustAnchors(network_id=trusted)
-        own = await in_thread(keeper.own, genesis)
+        own = await in_thread(trust_store.own, genesis)
         if not anchors_cover(own, proofs):
-            own = await keeper.follow(client, parts[0].pixel_hash, genesis)
+            own = await trust_store.follow(client, parts[0].pixel_hash, genesis)
         if anchors_cover(own, proofs):
             break
     return evidence, own

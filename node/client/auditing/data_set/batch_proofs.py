@@ -102,11 +102,11 @@ class ProofReader:
             raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error
         named = named_by(evidence)
         trust = self.trust if named is None else self.trust.of_proof(*named)
-        keeper, trusted = trust.keeper, trust.trusted
+        trust_store, trusted = trust.keeper, trust.trusted
         own = (
             TrustAnchors(network_id=trusted)
-            if keeper is None
-            else keeper.own(genesis_of(evidence.parts[0].evidence))
+            if trust_store is None
+            else trust_store.own(genesis_of(evidence.parts[0].evidence))
         )
         if self.headers is not None:
             own = replace(own, headers=read_headers(self.headers, trusted).client)
@@ -114,8 +114,8 @@ class ProofReader:
             batch = verify_batch(evidence, own)
         except ConsensusError as error:
             raise CheckFailedError(f"{name} is not valid: {error.message}") from error
-        if keeper is not None:
-            keeper.remember(batch.seen)
+        if trust_store is not None:
+            trust_store.remember(batch.seen)
         self.on_proof(batch, name)
         return batch
 

@@ -100,7 +100,7 @@ class LooseCheck:
                 async for entry, item in results:
                     self._count(entry, item)
         shares, unnamed = ((), 0) if self._is_list else await self._shares()
-        terms = [registered_terms(story) for story in self._chosen.values()]
+        terms = [registered_terms(provenance) for provenance in self._chosen.values()]
         card = await in_thread(check_card, contents, terms, in_batches)
         unchecked = card.loaded_anyway
         if card.problems and not (self._is_strict or contents.columnar):
@@ -181,13 +181,13 @@ class LooseCheck:
         if audit.result is not Result.VERIFIED or audit.judgement is None or deciding is None:
             return entry, replace(item, audit=audit)
         valid = sorted(audit.judgement.claims, key=lambda claim: claim is not deciding)
-        stories = [
+        provenances = [
             claim.story for claim in valid if claim.story is not None and claim.result is Result.VERIFIED
         ]
-        for story in stories:
-            self._present[story.batch].add(story.record_index)
-        story, fit = await self._best_fit(regenerator, entry, stories)
-        self._chosen.setdefault(story.batch, story)
+        for provenance in provenances:
+            self._present[provenance.batch].add(provenance.record_index)
+        provenance, fit = await self._best_fit(regenerator, entry, provenances)
+        self._chosen.setdefault(provenance.batch, provenance)
         self._labels.note(entry.name, entry.rows, fit)
         if not fit.differences:
             return entry, replace(item, audit=audit)
@@ -195,47 +195,47 @@ class LooseCheck:
         return entry, replace(item, audit=audit, problem=ImageProblem.RELABELLED)
 
     async def _best_fit(
-        self, regenerator: Regenerator, entry: Entry, stories: Sequence[Provenance]
+        self, regenerator: Regenerator, entry: Entry, provenances: Sequence[Provenance]
     ) -> tuple[Provenance, Fit]:
-        """Choose the registration with which an image's labels are compared. The first of `stories` is the deciding one.
+        """Choose the registration with which an image's labels are compared. The first of `provenances` is the deciding one.
 
         Anybody can register the same pixels again. So another registration can only take the place of the first if it
         covers at least the same labels, and if its seed, from which those follow, does not give another image.
         Labels that another key has published on the node can explain a difference, but never cause one.
         """
-        best, best_fit = stories[0], await self._compare(entry, stories[0], from_node=True)
-        for story in stories[1:] if entry.rows else ():
-            is_authors = story.author == stories[0].author
-            fit = await self._compare(entry, story, from_node=is_authors or bool(best_fit.differences))
-            covers_more = fit.checked > best_fit.checked and (is_authors or names_portraits(story))
+        best, best_fit = provenances[0], await self._compare(entry, provenances[0], from_node=True)
+        for provenance in provenances[1:] if entry.rows else ():
+            is_authors = provenance.author == provenances[0].author
+            fit = await self._compare(entry, provenance, from_node=is_authors or bool(best_fit.differences))
+            covers_more = fit.checked > best_fit.checked and (is_authors or names_portraits(provenance))
             if covers_more or (
                 fit.checked >= best_fit.checked and best_fit.differences and not fit.differences
             ):
-                part = await regenerator.open_part(story)
+                part = await regenerator.open_part(provenance)
                 found = await regenerator.check_record(
-                    part, story.record, None, has_pixels=True, is_drawn=True, read=entry.read
+                    part, provenance.record, None, has_pixels=True, is_drawn=True, read=entry.read
                 )
                 if found.regenerated is not False:
-                    best, best_fit = story, fit
+                    best, best_fit = provenance, fit
         return best, best_fit
 
-    async def _compare(self, entry: Entry, story: Provenance, *, from_node: bool) -> Fit:
-        if story.batch not in self._parts and entry.rows:
+    async def _compare(self, entry: Entry, provenance: Provenance, *, from_node: bool) -> Fit:
+        if provenance.batch not in self._parts and entry.rows:
             async with self._opening:
-                if story.batch not in self._parts:
-                    self._parts[story.batch] = PartLabels(story, await self._seed(story))
+                if provenance.batch not in self._parts:
+                    self._parts[provenance.batch] = PartLabels(provenance, await self._seed(provenance))
         if not entry.rows:
             return Fit()
-        part, stem = self._parts[story.batch], f"{story.record.generator_index:08d}"
+        part, stem = self._parts[provenance.batch], f"{provenance.record.generator_index:08d}"
         if from_node:
-            await self._labels.find_published(self._trust.client, story.batch, part.published)
-        return self._labels.compare(entry.rows, part, story.record, stem, from_node=from_node)
+            await self._labels.find_published(self._trust.client, provenance.batch, part.published)
+        return self._labels.compare(entry.rows, part, provenance.record, stem, from_node=from_node)
 
-    async def _seed(self, story: Provenance) -> bytes | None:
+    async def _seed(self, provenance: Provenance) -> bytes | None:
         """Return a part's public seed. Without it, the labels that follow from it are named as not checked."""
-        if self._trust.client is not None and story.header.public and story.header.micro_batch:
+        if self._trust.client is not None and provenance.header.public and provenance.header.micro_batch:
             with suppress(ClientError, DecodeError, CannotRegenerate):
-                return checked_seed(story, await published_seed(self._trust.client, story.batch))
+                return checked_seed(provenance, await published_seed(self._trust.client, provenance.batch))
         return None
 
     def _count(self, entry: Entry, item: Audited) -> None:

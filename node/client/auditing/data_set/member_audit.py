@@ -76,12 +76,13 @@ def _shows_withdrawn(member: BatchMember, asked: Audit | None) -> bool:
 
 def _shows_erased(member: BatchMember, asked: Audit | None) -> bool:
     claims = () if asked is None or asked.judgement is None else asked.judgement.claims
-    stories = [claim.story for claim in claims if claim.story is not None and _counts(claim, member)]
+    provenances = [claim.story for claim in claims if claim.story is not None and _counts(claim, member)]
     listed = replace(member.part.provenance, record=member.record, record_index=member.index)
     own = next(
-        (item for item in stories if (item.batch, item.record_index) == (listed.batch, member.index)), listed
+        (item for item in provenances if (item.batch, item.record_index) == (listed.batch, member.index)),
+        listed,
     )
-    return bool(own.erasure_requests) or erased_by(own, stories) is not None
+    return bool(own.erasure_requests) or erased_by(own, provenances) is not None
 
 
 def _counts(claim: JudgedClaim, member: BatchMember) -> bool:

@@ -33,13 +33,16 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
     `found` is the image's audit. An image can be registered several times, and `claim` is the position of the
     registration in `found.claims`. Return (that registration's verified details, the attestation).
     """
-    story = _verified_provenance(found, claim)
-    if found.image is not None and found.image.pixel_hash != story.record.pixel_hash:
+    provenance = _verified_provenance(found, claim)
+    if found.image is not None and found.image.pixel_hash != provenance.record.pixel_hash:
         raise CheckFailedError(
             "the image cannot be attested: the file does not have the pixels that its record states"
         )
     payload = Attestation(
-        batch=story.batch, record=story.record_index, pixel_hash=story.record.pixel_hash, note=note
+        batch=provenance.batch,
+        record=provenance.record_index,
+        pixel_hash=provenance.record.pixel_hash,
+        note=note,
     )
     try:
         Attestation.decode(payload.encode())
@@ -47,7 +50,7 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Provenanc
         raise UsageError(f"--note must be {error.expected}, not {error.got}").with_values(
             expected=error.expected, got=error.got
         ) from error
-    return story, payload
+    return provenance, payload
 
 
 def _verified_provenance(found: Audit, number: int) -> Provenance:
@@ -64,9 +67,9 @@ def _verified_provenance(found: Audit, number: int) -> Provenance:
         raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}").with_values(
             expected=f"0 to {len(found.claims) - 1}", got=str(number)
         )
-    story = found.claims[number].story
-    if story is None:
+    provenance = found.claims[number].story
+    if provenance is None:
         raise CheckFailedError(
             f"the evidence of claim {number} fails a check, so it cannot be attested"
         ).with_values(expected="valid evidence", got="evidence that fails a check")
-    return story
+    return provenance

@@ -112,8 +112,8 @@ class Audit:
         """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
         from .....consensus.audit.extract_provenance import erased_by
 
-        story = None if self.primary is None else self.primary.story
-        return None if story is None else erased_by(story, (claim.story for claim in self.claims))
+        provenance = None if self.primary is None else self.primary.story
+        return None if provenance is None else erased_by(provenance, (claim.story for claim in self.claims))
 
 
 async def audit_hash(

@@ -128,7 +128,7 @@ async def audit_each(
                 judged = await in_thread(_judge_some, group, trusted, keeper)
                 group = group[len(judged) :]
                 for item in judged:
-                    yield await _audit_one(client, item, trusted=trusted, keeper=keeper)
+                    yield await _audit_one(client, item, trusted=trusted, trust_store=keeper)
     finally:
         ahead.cancel()
         await asyncio.wait([ahead])
@@ -139,30 +139,30 @@ async def audit_each(
 
 
 async def _audit_one(
-    client: NodeApi, item: PrefetchedInput, *, trusted: bytes | None, keeper: TrustStore | None
+    client: NodeApi, item: PrefetchedInput, *, trusted: bytes | None, trust_store: TrustStore | None
 ) -> Audited:
     name, found, ready = item
     if isinstance(found, ClientError):
         return Audited(name=name, audit=None, error=found)
     try:
         if isinstance(found, bytes):
-            audit = await audit_hash(client, found, trusted=trusted, keeper=keeper, ready=ready)
+            audit = await audit_hash(client, found, trusted=trusted, keeper=trust_store, ready=ready)
         else:
-            audit = await audit_image(client, found, trusted=trusted, keeper=keeper, ready=ready)
+            audit = await audit_image(client, found, trusted=trusted, keeper=trust_store, ready=ready)
     except Unproven as error:
         return Audited(name=name, audit=None, error=error)
     return Audited(name=name, audit=audit)
 
 
 def _judge_some(
-    group: Sequence[PrefetchedInput], trusted: bytes | None, keeper: TrustStore | None
+    group: Sequence[PrefetchedInput], trusted: bytes | None, trust_store: TrustStore | None
 ) -> list[PrefetchedInput]:
     """Verify the already downloaded proofs of the first images in `group`, and return those images with the results.
 
     Stop after the first image whose check needs more data from the node, such as the headers of new blocks.
     The following images probably need the same data, so the caller fetches it before going on.
     """
-    judge = PrefetchedVerifier(trusted, keeper)
+    judge = PrefetchedVerifier(trusted, trust_store)
     judged: list[PrefetchedInput] = []
     for name, found, ready in group:
         digest = _digest(found)

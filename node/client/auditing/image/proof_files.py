@@ -97,7 +97,7 @@ def verify_proof(
 
     folder = None if data_dir is None else DataDir(root=data_dir)
     trusted = read_network(network, folder)
-    keeper = None if folder is None else trust_store(trusted, folder)
+    store = None if folder is None else trust_store(trusted, folder)
     chain = None if headers is None else read_headers(headers, trusted).client
     own = open_image(image) if isinstance(image, Path) else read_image(image, "image")
     if isinstance(proof, Path):
@@ -109,7 +109,7 @@ def verify_proof(
         raise UsageError(f"{name} is the proof of a batch", advice="verify the batch's folder with it")
     try:
         if is_absence_file(data):
-            return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
-        return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
+            return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=store)
+        return audit_proof(own, data, trusted=trusted, headers=chain, keeper=store)
     except DecodeError as error:
         raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error

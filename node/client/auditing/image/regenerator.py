@@ -143,19 +143,19 @@ class Regenerator:
             return not_tried("these are not the registered pixels")
         claims = [(claim, claim.story) for claim in judgement.claims if claim.story is not None]
         claims.sort(key=lambda pair: pair[0] is not deciding)
-        is_drawn = [self._draw(story) for _, story in claims if names_portraits(story)]
+        is_drawn = [self._draw(provenance) for _, provenance in claims if names_portraits(provenance)]
         tried: list[tuple[JudgedClaim, bytes, Reproduction]] = []
-        for claim, story in claims:
+        for claim, provenance in claims:
             has_pixels = claim.is_of_the_pixels or (False if is_file else None)
             found = await self.check_record(
-                await self.open_part(story),
-                story.record,
+                await self.open_part(provenance),
+                provenance.record,
                 image,
                 has_pixels=has_pixels,
                 is_drawn=any(is_drawn),
                 read=read,
             )
-            tried.append((claim, story.author, found))
+            tried.append((claim, provenance.author, found))
             if found.regenerated:
                 break
         refuted = [item for item in tried if item[2].regenerated is False]

@@ -68,7 +68,7 @@ class PrefetchedVerifier:
 
     def __init__(self, trusted: bytes | None, keeper: TrustStore | None) -> None:
         self._trusted = trusted
-        self._keeper = keeper
+        self._trust_store = keeper
         self._kept: TrustAnchors | None = None
         self._shared: SharedProof | None = None
 
@@ -95,10 +95,12 @@ class PrefetchedVerifier:
         except DecodeError:
             return None
         own = self._anchors(claims)
-        if not claims or (self._keeper is not None and not anchors_cover(own, claims.values())):
+        if not claims or (self._trust_store is not None and not anchors_cover(own, claims.values())):
             return None
         found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
-        has_news = self._keeper is not None and found.primary is not None and found.primary.seen != own.seen
+        has_news = (
+            self._trust_store is not None and found.primary is not None and found.primary.seen != own.seen
+        )
         if has_news or found.result is Result.UNVOUCHED:
             return None
         if len(evidence) == 1:
@@ -108,10 +110,10 @@ class PrefetchedVerifier:
     def _anchors(self, claims: Claims) -> TrustAnchors:
         from .....consensus.audit.judgement import TrustAnchors
 
-        genesis = _genesis_for(self._keeper, claims)
-        if self._keeper is None or genesis is None:
+        genesis = _genesis_for(self._trust_store, claims)
+        if self._trust_store is None or genesis is None:
             return TrustAnchors(network_id=self._trusted)
-        self._kept = self._kept or self._keeper.own(genesis)
+        self._kept = self._kept or self._trust_store.own(genesis)
         return self._kept
 
 
@@ -206,23 +208,23 @@ async def _fetch(
     return found, missing
 
 
-def _saved_anchors(claims: Claims, keeper: TrustStore | None) -> TrustAnchors | None:
+def _saved_anchors(claims: Claims, trust_store: TrustStore | None) -> TrustAnchors | None:
     """Load the headers and checkpoint that earlier audits saved, against which the proofs in `claims` are checked.
 
-    Return None if there is no trust store (`keeper`), or if the proofs belong to another network.
+    Return None if there is no trust store (`trust_store`), or if the proofs belong to another network.
     """
-    genesis = _genesis_for(keeper, claims)
-    return None if keeper is None or genesis is None else keeper.own(genesis)
+    genesis = _genesis_for(trust_store, claims)
+    return None if trust_store is None or genesis is None else trust_store.own(genesis)
 
 
-def _genesis_for(keeper: TrustStore | None, claims: Claims) -> Genesis | None:
-    """Return the genesis of the network that the trust store `keeper` follows, taken from a proof in `claims`.
+def _genesis_for(trust_store: TrustStore | None, claims: Claims) -> Genesis | None:
+    """Return the genesis of the network that the trust store `trust_store` follows, taken from a proof in `claims`.
 
     Return None if there is no trust store, or if none of the proofs belongs to that network.
     """
     for evidence in claims.values():
         genesis = genesis_of(evidence)
-        if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:
+        if trust_store is not None and genesis is not None and genesis.network_id == trust_store.network_id:
             return genesis
     return None
 
