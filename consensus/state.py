@@ -54,8 +54,6 @@ TREES: Mapping[Bucket, Bucket] = MappingProxyType(
 SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
 """Names of the six parts of the chain state, in the order in which their Merkle roots form the state root."""
 
-EMPTY_INDEX_ROOT = pixel_hash_index.EMPTY_ROOT
-"""Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
 
 _ROLE, _ADMINS, _PROPOSAL, _REVOCATION, _DECISIONS = b"r", b"a", b"p", b"s", b"d"
 _ENDORSEMENT, _CHECKPOINT, _PARAMS, _UPGRADE, _SCHEDULE = b"e", b"c", b"n", b"u", b"v"

@@ -8,7 +8,6 @@ opposite setting (`node/malloc_tuning.py`).
 from __future__ import annotations
 
 from ..media.system.resources import KEEP_FREED_MEMORY as SETTINGS
-from ..media.system.resources import M_MMAP_THRESHOLD as M_MMAP_THRESHOLD  # noqa: PLC0414 - released under this path
 from ..media.system.resources import M_TRIM_THRESHOLD, set_malloc_options
 
 M_MMAP_MAX = -4

@@ -13,7 +13,6 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
 
 from ..consensus.audit.model_terms import image_terms, model_terms
 from ..consensus.base.hashing import ZERO_HASH
@@ -24,7 +23,6 @@ from ..consensus.payloads import (
     MAX_STAGE_DETAILS,
     MAX_STAGE_INPUTS,
     MAX_VALUE_BYTES,
-    Stage,
 )
 from ..media.dataset.layout import STAGE_FILE
 from ..media.files.atomic_write import write_atomically
@@ -33,13 +31,6 @@ from .json_files import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
 
 FORMAT = "facechain-stages-1"
 _STATEMENT_ID = re.compile(r"[0-9a-f]{64}")
-
-
-class Submit(Protocol):
-    """A callback that signs and submits one provenance record, and returns its 32-byte statement id."""
-
-    def __call__(self, payload: Stage, /) -> bytes:
-        """Sign `payload`, send it to a node, and return its statement id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -235,23 +226,6 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
             expected="a list of stages", got=type(items).__name__
         )
     return extend([StageRecord.from_json(item) for item in items])
-
-
-def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
-    """Submit provenance records in order, and return a mapping from each record's label to its statement id."""
-    ids: dict[str, bytes] = {}
-    for record in extend(stages):
-        inputs = tuple(ids[ref] if ref in ids else bytes.fromhex(ref) for ref in record.inputs)
-        ids[record.label] = submit(
-            Stage(
-                stage_type=record.stage_type,
-                artifact=record.artifact,
-                inputs=inputs,
-                name=record.name,
-                details=record.details,
-            )
-        )
-    return ids
 
 
 def _check(holds: bool, what: str, expected: str, got: str) -> None:  # noqa: FBT001 - a guard

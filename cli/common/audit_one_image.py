@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...node.client.auditing.image.audit import Audit, audit_hash, audit_image
 from ...node.client.auditing.trust.trust_store import TrustStore, trust_store
 from .hexadecimal import hash_or_file
-from .trusted_network import node_client, trusted_network
+from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from ...media.watermark.trustmark_reader import TrustMarkReader
-    from ...node.client.detecting import Detected
     from ...node.settings.data_dir import DataDir
 
 
@@ -36,41 +32,6 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     return ask_node(
         api, data_dir, lambda client: audit_image(client, image, trusted=trusted, keeper=trust_store)
     )
-
-
-def detect_each(
-    given: Iterable[Path],
-    tell: Callable[[Detected], None],
-    *,
-    roots: bytes,
-    trustmarks: TrustMarkReader,
-    trust_network: str | None,
-    api: str,
-    data_dir: DataDir,
-) -> None:
-    """Check each image for signs that it is AI-generated, and pass each result to the callback `tell`.
-
-    This function is kept so that programs written for earlier releases still work.
-    """
-    with node_client(api, data_dir, trust_network) as node:
-        for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
-            tell(item)
-
-
-def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """Return the pixel hashes, in hex, of the images in a batch, if the user audited a batch's id instead of an image.
-
-    `found` is the result of that audit. If it was not about a batch, the tuple is empty. This function is kept
-    for programs written for earlier releases.
-    """
-    from ...node.client.auditing.image.published_seed import pixel_hashes
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.outbox import Outbox
-
-    if found.image is not None:
-        return ()
-    hashes = ask_node(api, data_dir, lambda client: pixel_hashes(client, Outbox.of(data_dir), found.digest))
-    return tuple(digest.hex() for digest in hashes)
 
 
 def network_and_trust_store(

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from .clustering_options import clustering_options as clustering_options  # noqa: PLC0414 - released under this path
-from .options import file_option, path_option
+from .options import file_option
 from .output import emit, facts, plain, say, say_detail
 from .progress import progress_bar
 
@@ -38,12 +37,6 @@ seed_option = click.option(
     "--seed",
     default=None,
     help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random]",
-)
-checkpoint_option = path_option(
-    "--checkpoint",
-    exists=True,
-    default=None,
-    help="Generator file or run folder. [default: the built-in generator]",
 )
 micro_batch_option = click.option(
     "--micro-batch",

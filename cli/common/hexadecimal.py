@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ...node.client.base.hash_parsing import HASH_DIGITS, hash_fault, hash_unless_file, parse_hash
 from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
-
-HASH_BYTES: Final = HASH_DIGITS // 2
 
 
 def read_hash(what: str, text: str) -> bytes:

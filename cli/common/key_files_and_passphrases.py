@@ -32,7 +32,6 @@ PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variabl
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable
 NO_KEY: Final = "a key is needed to sign the batch"
 MAX_PASSPHRASE_BYTES: Final = 1_023
-PUBLIC_KEY_DIGITS: Final = 64
 _MISTYPED_DIGITS_MIN: Final = 32
 """A word with this many hex digits that names no key was meant as a public key."""
 

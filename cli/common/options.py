@@ -259,17 +259,6 @@ def trust_network_option(command: Command) -> Command:
     return network_option("--trust-network")(command)
 
 
-def trust_options(command: Command) -> Command:
-    """Add `--trust` and `--trust-network`, which name the trusted certificate authorities and network."""
-    command = trust_network_option(command)
-    return file_option(
-        "--trust",
-        exists=True,
-        metavar="FILE",
-        help="Certificates, in PEM, of authorities whose signers you trust.",
-    )(command)
-
-
 def json_option(command: Command) -> Command:
     """Add `--json`, passed to the command as `as_json: bool`."""
     return click.option("--json", "as_json", cls=LongNameOption, is_flag=True, help="Print JSON.")(command)

@@ -90,13 +90,6 @@ def regenerate_choice(*, regenerate: bool, no_regenerate: bool) -> bool | None:
     return regenerate or (False if no_regenerate else None)
 
 
-def regenerates_identically(
-    story: Provenance, means: RegenerationOptions, *, api: str, data_dir: DataDir
-) -> bool:
-    """Regenerate a registered image, and return whether its pixels match the registered pixel hash."""
-    return regenerate_registered(story, None, means, api=api, data_dir=data_dir).is_exact
-
-
 def regenerate_registered(
     story: Provenance, image: AuditedImage | None, means: RegenerationOptions, *, api: str, data_dir: DataDir
 ) -> Regeneration:

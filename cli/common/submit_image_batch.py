@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
     from ...node.client.batch.batch_reader import BatchFolder
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.outbox import Outbox, OutboxBatch
     from ...node.client.submitting.planning import DraftOptions
     from ...node.client.submitting.submitter import DeliveryOptions
     from ...node.settings.data_dir import DataDir
@@ -147,41 +146,6 @@ def read_folder(
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
     return folder
-
-
-def deliver(
-    target: SubmissionTarget,
-    outbox: Outbox,
-    group: OutboxBatch,
-    *,
-    key: str,
-    wait: int,
-    folder: BatchFolder | None,
-    with_objects: bool | None,
-    progress: Progress,
-    on_receipt: Callable[[SubmissionReceipt], object],
-    author: LedgerKey | None = None,
-) -> SubmissionReceipt:
-    """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node.
-
-    No command uses this function. It is kept for compatibility.
-    """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.submitter import Submitter
-
-    reporter = SubmissionReporter(target, progress, on_receipt)
-    return reporter.finish(
-        ask_node(
-            target.api,
-            target.data_dir,
-            lambda client: Submitter(
-                client=client,
-                outbox=outbox,
-                open_key=lambda: author or open_author(target, key),
-                **reporter.options,
-            ).deliver(group, wait=wait, folder=folder, upload=with_objects),
-        )
-    )
 
 
 def open_author(target: SubmissionTarget, name: str) -> LedgerKey:

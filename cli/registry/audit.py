@@ -28,19 +28,14 @@ from ..common.regeneration import (
     regeneration_policy,
 )
 from ..common.saved_proof import write_proof
-from ..common.trusted_network import trusted_network
 from ..help_pages import USUAL, SectionedCommand
 from ..output_formatting.audit import audit_json, audit_lines
 from .audit_many import AuditRun, is_many
 from .audit_output import exact_choice, exact_option, subset_option
-from .verify import verify
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
     from ..common.regeneration import RegenerationOptions
-
-__all__ = ("audit", "run_audit", "trusted_network", "verify")
-"""This module's exported names. All but `audit` are defined elsewhere, and stay importable here for old programs."""
 
 
 @click.command(

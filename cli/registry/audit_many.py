@@ -57,29 +57,6 @@ def is_many(subjects: Sequence[str]) -> bool:
     return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
 
 
-def audit_many(
-    subjects: Sequence[str],
-    *,
-    out: Path | None,
-    trust_network: str | None,
-    api: str,
-    data_dir: DataDir,
-    as_json: bool,
-) -> int:
-    """Audit every image that `subjects` name, print or save the results, and return the most severe exit code.
-
-    Raises:
-        CommandError: a request failed, or the output file `out` already contains something other than audit
-            results. Results already written are kept.
-    """
-    from ...node.client.auditing.image.regenerator import RegenerationPolicy
-
-    run = AuditRun(
-        policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
-    )
-    return run.audit(subjects, out=out, proof=None)
-
-
 @dataclass(slots=True, kw_only=True)
 class AuditRun:
     """One run of `facechain audit`, with its options and the exit codes so far."""

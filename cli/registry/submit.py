@@ -25,7 +25,7 @@ from ..common.options import (
     path_option,
 )
 from ..common.output import emit, facts, plain, say
-from ..common.progress import Progress, bars
+from ..common.progress import bars
 from ..common.submit_image_batch import (
     SubmissionTarget,
     read_folder,
@@ -44,17 +44,6 @@ if TYPE_CHECKING:
     from ...media.marks.generator_model import Model
     from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
     from ...node.client.submitting.planning import BatchPlan, DraftOptions
-
-__all__ = (
-    "Progress",
-    "SubmissionTarget",
-    "bars",
-    "receipt_lines",
-    "submit",
-    "submit_batch_folder",
-    "target_options",
-)
-"""This module's exported names. All but `submit` are defined elsewhere, and stay importable here for old programs."""
 
 
 @click.command(

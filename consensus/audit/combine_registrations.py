@@ -148,11 +148,6 @@ def deciding_registration(registrations: Sequence[AnyClaim]) -> AnyClaim:
     return next((item for item in registrations if not _is_disputed(item)), registrations[0])
 
 
-def common_result(registrations: Sequence[AuthoredRegistration]) -> Result:
-    """Return the overall result for an image's registrations on a trusted chain, given oldest first."""
-    return result_of(deciding_registration(registrations).reasons)
-
-
 def combined_reasons(
     registrations: Sequence[AuthoredRegistration], primary: AuthoredRegistration
 ) -> tuple[Reason, ...]:

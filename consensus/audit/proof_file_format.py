@@ -54,7 +54,6 @@ It is written whenever a proof needs neither of the later additions: the adminis
 counts of keys that withdrew or reproduced the image.
 """
 
-SUFFIX: Final = ".fcproof"
 
 MAX_STATEMENTS: Final = 32
 """Maximum number of related statements (provenance stages, withdrawals, attestations) in one proof file.

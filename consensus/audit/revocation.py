@@ -72,9 +72,6 @@ class Reason:
     """What the user can do about the problem. Empty if nothing can be done."""
 
 
-IMAGE_WITHDRAWAL_CAUSES: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
-"""Causes that mean the image itself was withdrawn, as opposed to its model or training data."""
-
 _STAGES: Final = {
     StageType.TRAINING: (Cause.MODEL_WITHDRAWN, "its model"),
     StageType.DATASET: (Cause.DATA_WITHDRAWN, "its training data"),

@@ -182,34 +182,6 @@ class ReferenceFaces:
         return cls(**values)
 
 
-def open_reference_filter(
-    path: Path,
-    *,
-    resolution: int,
-    holdout_share: float,
-    false_match_rate: float,
-    kind: str = "pixels",
-    people: PeopleRule = PeopleRule.TABLES_OR_GUESS,
-    is_for_portraits: bool = False,
-    crop: SquareCrop | None = None,
-) -> ReferenceFilter:
-    """Read the real faces at `path`, and build a filter that rejects generated images resembling any of them.
-
-    `ReferenceFaces` explains the arguments.
-    """
-    return ReferenceFaces(
-        path=path,
-        kind=kind,
-        false_match_rate=false_match_rate,
-        holdout_share=holdout_share,
-        resolution=resolution,
-        people=people,
-        is_for_portraits=is_for_portraits,
-        crop=crop,
-        training_digest=None,
-    ).open_built_in_filter()
-
-
 def calibrate_filter(
     faces: FaceSet,
     *,

@@ -147,32 +147,6 @@ def check_new(path: Path) -> None:
         raise BatchFolderError(f"the batch folder {path} already exists", hint="choose another --out")
 
 
-def write_batch(
-    path: Path,
-    encoded: EncodedImages,
-    *,
-    labels: Sequence[int],
-    facts: BatchFacts,
-    fill: Callable[[Path], object] = lambda _: None,
-) -> Path:
-    """Write a batch folder atomically at `path`.
-
-    `labels` has each image's cluster number. `fill` is called with the unfinished folder and may add files.
-
-    Raises:
-        BatchFolderError: `path` exists already, or the batch is empty.
-    """
-    if not encoded.files:
-        raise BatchFolderError(f"cannot write an empty batch to {path}").with_values(
-            expected="at least one image", got="none"
-        )
-    with building_folder(path) as folder:
-        write_image_files(folder, encoded)
-        write_records(folder, encoded, labels=labels, facts=facts)
-        fill(folder)
-    return path
-
-
 def building_path(path: Path) -> Path:
     """Return the name that the batch folder `path` has until it is complete."""
     return path.with_name(f".{path.name}.building")

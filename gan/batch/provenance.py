@@ -25,9 +25,7 @@ from ...media.dataset.title import checked_title
 from ...media.marks.generator_model import VERSION_DETAIL, Model
 from ...media.pixels.copies import UNCHANGED, CopyOptions
 from ..clusters.clustering import Clustering, ClusteringOptions
-from ..clusters.stage_record import HISTOGRAM_BINS as HISTOGRAM_BINS  # noqa: PLC0414 - released under this path
-from ..clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - same
-from ..clusters.stage_record import histogram as histogram  # noqa: PLC0414 - same
+from ..clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - released under this path
 from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
 from ..errors import ConfigError
 from ..faces.copy_details import details_of_copies

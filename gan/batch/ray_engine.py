@@ -17,8 +17,6 @@ from pathlib import Path
 from typing import Any, ClassVar
 from uuid import UUID, uuid4
 
-from numpy.typing import NDArray
-
 from ...media.errors import REFUSED
 from ...media.system.resources import usable_cores
 from ...media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
@@ -43,8 +41,6 @@ TASKS_PER_SLOT = 2
 """Tasks that are submitted for each core or GPU of a cluster. Those that wait make an autoscaling cluster grow."""
 GPU_WAIT_SECONDS = 900
 """How long a cluster that was joined may take to start its first worker with a GPU."""
-
-Rows = dict[str, NDArray[Any]]  # released under this path
 
 
 class WorkersDiedError(ProducerError):

@@ -27,7 +27,6 @@ MAX_CLUSTERS = 65_534
 DEFAULT_COMPONENTS = 64
 WITHHELD = -1
 """Label of an image that is in no cluster and must not be released."""
-FEATURE_SPACE = PIXEL_SPACE
 
 
 class SmallClusters(StrEnum):

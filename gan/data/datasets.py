@@ -7,9 +7,9 @@ A `FaceSet` has each distinct image once, in a fixed order, and records whom eac
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,7 +27,6 @@ from .list_files import list_files
 
 IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"
-CELEBA_IMAGES = "img_align_celeba"
 HALF_RANGE = 127.5
 """Half the range of a byte. Networks take pixels in [-1, 1], computed as pixel / HALF_RANGE - 1."""
 
@@ -238,15 +237,3 @@ def people_of(faces: FaceSet) -> NDArray[np.int64]:
 def _unit_hash(key: str) -> float:
     name = key.encode(errors="surrogateescape")
     return int.from_bytes(hashlib.sha256(b"holdout/" + name).digest()[:6], "big") / 2**48
-
-
-def read_entries(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Yield the name and bytes of each image and label table in a folder or archive, including nested archives.
-
-    Raises:
-        DatasetError: an archive is damaged, or a file exceeds the size limit.
-    """
-    for file in list_files(path, IngestStatistics()):
-        pure = PurePosixPath(file.path)
-        if pure.suffix.lower() in IMAGE_SUFFIXES or pure.name.lower() == LABELS_NAME:
-            yield file.name, file.read()

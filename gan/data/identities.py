@@ -28,7 +28,6 @@ OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "
 """Other names that `labels.csv` gets from spreadsheets, or from Windows when it hides file suffixes."""
 
 PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
-CELEBA_IDENTITIES: Final = "identity_CelebA.txt"
 _CELEBA: Final = re.compile(r"identity_celeba.*\.(txt|csv)", re.IGNORECASE)
 _CELEBA_LINE: Final = re.compile(r"(\S+\.\w+)[\s,;]+(\d+)")
 MAX_LIST_BYTES: Final = 2**26

@@ -27,8 +27,7 @@ from ...media.dataset.table import FILE_NAME, write_metadata
 from ...media.files.atomic_write import write_atomically
 from ...media.files.synced import make_folders, sync_files
 from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from ...media.pixels.png_encoding import PNG_COMPRESSION as PNG_COMPRESSION  # noqa: PLC0414 - released under this path
-from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - same
+from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
 from ...media.system.resources import spare_memory_bytes, usable_cores
 from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import ConfigError, check_range
@@ -36,7 +35,7 @@ from ..json_files import canonical_json
 from ..model.latents import latent_batch
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
-from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - same
+from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - released under this path
 from .output_folder import kept_image, own_leftovers, present_images
 from .portrait_options import PortraitOptions, portrait_codes
 

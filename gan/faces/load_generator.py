@@ -166,12 +166,6 @@ def file_digest(path: Path) -> bytes:
         return hashlib.file_digest(file, "sha256").digest()
 
 
-def earlier_generator(digest: bytes) -> LoadedGenerator | None:
-    """Load an earlier version of `celeba-32` by its SHA-256. Return None if none has that hash."""
-    path = EARLIER / f"{digest.hex()}.safetensors"
-    return open_generator(path)[0] if path.is_file() else None
-
-
 def _names(stages: Sequence[StageRecord], digest: bytes) -> bool:
     return any(record.stage_type is StageType.TRAINING and record.artifact == digest for record in stages)
 

@@ -184,24 +184,6 @@ class ImageRegenerator:
         return np.array(self._micro_batch(renderer, block)[row])
 
 
-def reproduces(
-    registered: bytes,
-    *,
-    model: bytes,
-    seed: bytes,
-    index: int,
-    micro_batch: int,
-    checkpoint: Path | None = None,
-    device: str = "auto",
-    trustmarks: TrustMarkReader | None = None,
-) -> bool:
-    """Return whether `regenerate` gives exactly the pixel hash `registered`, for an image without options."""
-    image = RegisteredImage(
-        pixel_hash=registered, model=model, seed=seed, index=index, micro_batch=micro_batch
-    )
-    return regenerate(image, generator=checkpoint, device=device, trustmarks=trustmarks).is_exact
-
-
 def _registered_file(model: bytes, generator: str | Path | None) -> Path:
     path = find_built_in(model) if generator is None or generator in BUILT_IN else find_generator(generator)
     if path is None or file_digest(path) != model:

@@ -45,8 +45,6 @@ The file is torch-fidelity's conversion of the 2015 TensorFlow weights.
 INCEPTION_FILE = "weights-inception-2015-12-05-6726825d.pth"
 INCEPTION_RESIZER = "tensorflow1-bilinear-299"
 INCEPTION_BATCH = 32
-DLIB_PACKAGE = face_embedding.PACKAGE
-DLIB_FILE = face_embedding.FILE
 DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
 DLIB_BATCH = 8

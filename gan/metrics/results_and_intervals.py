@@ -10,7 +10,6 @@ from typing import Any, Self
 import numpy as np
 from numpy.typing import NDArray
 
-CONFIDENCE = 0.95
 NORMAL_QUANTILE = 1.959963984540054
 """The standard normal quantile for a two-sided interval at `CONFIDENCE`."""
 TEXTS = ("method", "left", "right", "space", "resizer", "seed", "stamp")

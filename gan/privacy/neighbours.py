@@ -10,8 +10,6 @@ import numpy as np
 from ..data.datasets import FaceSet, Pixels
 from .membership_attacks import choose_people, nearest_images
 from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
-from .pair_sheet import PAIR_COLUMNS as PAIR_COLUMNS  # noqa: PLC0414 - released under this path
-from .pair_sheet import WARNING as WARNING  # noqa: PLC0414 - same
 
 SHEET_FILE = "nearest-training-faces.png"
 CAPTION = (

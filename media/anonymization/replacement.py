@@ -286,25 +286,6 @@ class _FaceMaker:
         return crop, FillReason.UNCERTAIN_AGE
 
 
-def replace_faces(
-    image: Array,
-    faces: Sequence[Face],
-    painter: FacePainter,
-    *,
-    steer: bool,
-    rng: np.random.Generator,
-    network: Network | None = None,
-    stand_ins: StandIns | None = None,
-    cover: Cover = Cover.FILL,
-) -> tuple[tuple[CoveredFace, ...], Array]:
-    """Replace all `faces` of an RGB image in place, with `apply_treatments`. The descriptions are sorted by box."""
-    treatments = [Treatment(target=face, action=Action.REPLACE) for face in faces]
-    outcomes, kept = apply_treatments(
-        image, treatments, painter, steer=steer, rng=rng, network=network, stand_ins=stand_ins, cover=cover
-    )
-    return tuple(sorted(filter(None, outcomes), key=lambda face: face.box)), kept
-
-
 def apply_treatments(
     image: Array,
     treatments: Sequence[Treatment],

@@ -18,9 +18,6 @@ ANY_KEYS_BYTES_MAX: Final = 2**14
 An attacker could choose keys of other types so that their hashes collide, which makes decoding very slow.
 """
 
-SIMPLE: Final = {20: False, 21: True}
-"""Maps the numbers with which CBOR encodes false and true (its "simple values") to Python's booleans."""
-
 
 class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
     """A table of cbor2 tag decoders in which every tag just returns the item that it wraps."""

@@ -18,14 +18,13 @@ from ..errors import CertificateError, SigningError
 from ..files.atomic_write import write_file
 from ..files.file_sources import read_path
 from ..files.image_finder import FoundImage, LeftOut, open_images
-from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from ..files.result_folder import ResultFolder
 from ..files.zip_archive import is_archive_name
 from ..formats.identification import SUFFIXES
 from ..watermark.registration_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
 from .marker import Marker
 from .refuse_anonymized_images import RECORD_FILE, anonymized_image_error, record_above
 
-MARKED_GROWTH_MAX: Final = RESULT_GROWTH_MAX
 MARKED: Final = "marked"
 FOUND: Final = "found"
 

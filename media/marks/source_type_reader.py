@@ -41,8 +41,3 @@ def read_sources(data: bytes) -> tuple[str, ...]:
 def read_source(data: bytes) -> str | None:
     """Return the first value of the XMP field that says how an image was made, or None if there is none."""
     return next(iter(read_sources(data)), None)
-
-
-def read_packet(data: bytes) -> bytes:
-    """Return the first XMP packet of an image file, or empty bytes if it has none."""
-    return next(iter(find_packets(data)), b"")

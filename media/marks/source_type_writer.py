@@ -114,15 +114,6 @@ def with_source(data: bytes, source: str) -> EditedFile:
     )
 
 
-def add_source(data: bytes) -> bytes:
-    """Label an image as synthetic in its XMP. An AVIF file without XMP is returned unchanged.
-
-    Raises:
-        MarkError: the image's metadata states a conflicting origin.
-    """
-    return with_source(data, choose_source(data)).data
-
-
 def _check_declared(place: str, origin: Origin, term: str, declared: SourceType | None) -> None:
     if origin is Origin.CAMERA and declared != SourceType.COMPOSITE:
         raise MarkError(

@@ -14,7 +14,6 @@ from ..formats.chunks import APP0, APP1, WEBP_START, jpeg_segments, png_chunks, 
 from ..formats.identification import JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.blocks import (
     EXIF_NAME,
-    PNG_XMP,
     MetadataBlock,
     MetadataKind,
     Splice,
@@ -25,7 +24,6 @@ from ..metadata.blocks import (
 )
 from ..metadata.tiff import BYTE, XMP_TAG, Tiff
 
-PNG_KEYWORD: Final = PNG_XMP.encode() + b"\0"
 WEBP_HAS_PACKET: Final = 0x04
 WEBP_HAS_ALPHA: Final = 0x10
 

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import ConsensusError
-from ..formats.identification import AVIF, HEIC, PNG_SIGNATURE, Format, describe_bytes, format_of
+from ..formats.identification import AVIF, HEIC, Format, describe_bytes, format_of
 from ..system.install_hints import install_hint
 from .limits import describe_rejection
 
@@ -161,48 +161,3 @@ def high_bytes(picture: Image) -> Image:
 def is_negative(picture: Image) -> bool:
     """Return whether Pillow's samples are inverted (0 is white), as they are for a 16-bit WhiteIsZero TIFF."""
     return picture.mode.startswith(GREY_16) and getattr(picture, "tag_v2", {}).get(TIFF_PHOTOMETRIC) == 0
-
-
-def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
-    """Return an image with 8 bits per channel, or None if reducing it to 8 bits would lose information.
-
-    A 16-bit image loses nothing if it was widened from 8 bits. Its low bytes are then all zero, or all equal
-    to the high bytes.
-    """
-    import numpy as np
-
-    if picture.mode.startswith(GREY_16):
-        samples = np.asarray(picture)
-        high, low = samples >> 8, samples & 0xFF
-    elif picture.mode in {"I", "F"} or _tiff_bits(picture) > 8:
-        return None
-    elif data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT] > 8:
-        lower = _png_low_bytes(data)
-        if lower is None:
-            return None
-        high, low = np.asarray(picture), np.asarray(lower)
-    else:
-        return picture
-    if low.any() and not np.array_equal(high, low):
-        return None
-    return high_bytes(picture) if picture.mode.startswith(GREY_16) else picture
-
-
-def _tiff_bits(picture: ImageFile) -> int:
-    """Return the largest bit depth of a TIFF's channels, or 8 for any other format."""
-    return max(map(int, getattr(picture, "tag_v2", {}).get(TIFF_BITS, (8,))))
-
-
-def _png_low_bytes(data: bytes) -> Image | None:
-    """Return the low 8 bits of each value in a 16-bit colour PNG, as an image; None if the PNG is not RGB or RGBA.
-
-    Pillow keeps only the high byte of each value, so it is made to read the file with the opposite byte
-    order.
-    """
-    picture = open_with_pillow(data)
-    tile = picture.tile[0]
-    if tile.args not in {"RGB;16B", "RGBA;16B"}:
-        return None
-    picture.tile = [tile._replace(args=tile.args.replace("16B", "16L"))]
-    picture.load()
-    return picture

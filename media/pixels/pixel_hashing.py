@@ -36,20 +36,13 @@ if TYPE_CHECKING:
 PIXEL_HASH_TAG = "facechain/pixels/v1"
 FRAMES_HASH_TAG = "facechain/frames/v1"
 
-PNG_ALPHA_COLOURS = frozenset({4, 6})
-"""The PNG colour types with an alpha channel. Unused here; kept for programs written against earlier releases."""
 
 MEDIA_TYPES = {item.media_type: item.decoder for item in FORMATS}
 """Pillow's format name for each accepted media type."""
 
-PERCEPTUAL_HASH_FORMATS = tuple(MEDIA_TYPES.values())
-"""Pillow's names of the formats from which a perceptual hash can be computed."""
 
 LOSSY = frozenset({JPEG, AVIF, HEIC})
 """The formats for which different decoders may produce slightly different pixels. WebP is judged file by file."""
-
-OPAQUE_MODES = frozenset({"1", "L", "P", "RGB"})
-"""Pillow's modes without an alpha channel. Unused here; kept for programs written against earlier releases."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

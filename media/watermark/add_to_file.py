@@ -8,32 +8,20 @@ writes each format.
 from __future__ import annotations
 
 import io
-from collections.abc import Mapping
-from types import MappingProxyType
-from typing import Any, Final
+from typing import Final
 
 import numpy as np
 from PIL import Image
 
 from ..errors import MarkError, WatermarkImpossibleError
-from ..formats.identification import Format
 from ..pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
-from ..pixels.pixel_hashing import Pixels, decode_as_displayed, decode_image
+from ..pixels.pixel_hashing import Pixels, decode_as_displayed
 from ..pixels.scaling import reduced
 from ..reencoding.edit_helpers import Survival, encoded
 from ..reencoding.edit_result import EditedFile
-from ..reencoding.reencode import WRITERS, reencode
+from ..reencoding.reencode import reencode
 from .embedding import LEAST_SIDE, Replaced, without_watermark
 from .interface import BUILT_IN_WATERMARKS, Watermarks
-
-SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
-"""A mapping whose keys are the image formats that can be watermarked.
-
-The values (encoder options) are empty, because each file is re-encoded with its own settings.
-"""
-
-COLOURED: Final = frozenset({"RGB", "RGBA"})
-"""Pillow's RGB modes. facechain no longer uses this constant, but other programs may import it."""
 
 GAINS: Final = (1.0, 1.5, 2.0)
 """Watermark strength multipliers that are tried in turn on an image with alpha.
@@ -52,12 +40,6 @@ Without scaling, an image that already was a JPEG of `TRIAL_QUALITY` would lose 
 too easy.
 """
 TRIAL_PIXELS: Final = 2**22
-
-
-def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = BUILT_IN_WATERMARKS) -> bytes:
-    """Check that `data` is a valid image file, and return a copy with a watermark that carries `code`."""
-    decode_image(data)
-    return add_watermark(data, code, watermarks).data
 
 
 def add_watermark(

@@ -98,15 +98,6 @@ def read(
     return read_unmoved(grey, ignored) or next(moved, None)
 
 
-def read_in_edit(pixels: Pixels) -> DecodedWatermark | None:
-    """Return the watermark that an edited image inherited from its original, or None if none is found.
-
-    This copes with inpainting, enlarging and outpainting. It leaves out the slow searches of `read` for small
-    crops and collages. facechain itself reads all watermarks (`several_watermarks`), but other programs may call this.
-    """
-    return read(pixels, sides=COPY_SIDES[:1])
-
-
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
     """Read an image file's watermark with the function `reader`, trying both orientations that the image may have.
 

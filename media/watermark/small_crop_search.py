@@ -55,7 +55,6 @@ MOVES: Final = 24
 
 That is slightly more than two per period of the finest wave that is used for synchronisation.
 """
-FINE_MOVES: Final = 256
 
 NEIGHBOURS: Final = 25
 """Side length, in frequency bins, of the square window over which an image's spectrum is averaged.
@@ -200,22 +199,3 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
         for number, pose in enumerate(poses)
     ]
     return poses[is_new], found[is_new]
-
-
-def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
-    """Read the watermark's data-carrying waves from an image's spectrum, for each guess at how it was transformed.
-
-    Each row of `poses` is one guess: scale, angle, stretch and flip. The result has a row of complex
-    amplitudes for each guess, corrected for the shift of the image that fits best.
-
-    facechain itself measures a straightened image instead (`straighten_image`), but other programs may call this.
-    """
-    places = places_of(poses, WAVES)
-    pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()
-    grid = np.zeros((len(poses), FINE_MOVES, FINE_MOVES), np.complex64)
-    grid[:, PILOT_WAVES[:, 0] % FINE_MOVES, PILOT_WAVES[:, 1] % FINE_MOVES] = pilots
-    best = np.fft.ifft2(grid).real.reshape(len(poses), -1).argmax(axis=1)
-    moves = np.stack(np.divmod(best, FINE_MOVES), axis=1) / FINE_MOVES
-    turns = np.exp(2j * np.pi * (moves @ WAVES[:DATA].T)).astype(np.complex64)
-    moved: Carriers = carriers_at(spectrum, places[:, :DATA]) * turns
-    return moved

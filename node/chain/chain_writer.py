@@ -59,11 +59,6 @@ It receives the change, and the statements that the mempool dropped without thei
 Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
 
-OnRelayed = Callable[[Sequence[Relayed]], None]
-"""A callback for statements from peers that had to wait for another statement, and have now been tried again.
-
-It receives each statement with the reason for its rejection, or with None if the mempool accepted it.
-"""
 
 PROBE_BYTES = 2**20
 """Size of the test write with which the node checks that its store works again after a failure.

@@ -6,7 +6,6 @@ The search itself is done by `media.verdict.registry_search`.
 from __future__ import annotations
 
 import base64
-from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -15,8 +14,7 @@ from ...consensus.audit.evidence_verification import Subject
 from ...consensus.audit.judgement import Judgement
 from ...consensus.audit.model_terms import registered_terms
 from ...consensus.audit.not_found_reliability import Search
-from ...media.pixels.pixel_hashing import ImageRejected, Pixels
-from ...media.verdict.examine_image import examine_image
+from ...media.pixels.pixel_hashing import Pixels
 from ...media.verdict.registry_search import Candidate, Lookup
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_not_found_response import search_in
@@ -33,7 +31,7 @@ from ..index.hamming_scan import HashQuery
 from ..proofs.local_audit import judge_places
 from .thumbnails import small_copy
 
-__all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url", "examine"]
+__all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url"]
 
 NEAREST_SHOWN: Final = 3
 
@@ -100,18 +98,6 @@ def _claims(snapshot: ChainSnapshot, judgement: Judgement) -> list[dict[str, Any
     places = snapshot.chain.claims_of_pixels(first.record.pixel_hash, limit=CLAIMS_MAX)
     claims = [claim_view(snapshot, place) for place in places]
     return sorted(claims, key=lambda claim: claim.get("batch") != first.batch.hex())
-
-
-def examine(data: bytes) -> Upload:
-    """Decode an uploaded file, and return its hashes, size and thumbnail.
-
-    A file that is not a readable image raises no error. Its result has only the file hash and the reason.
-    """
-    try:
-        image = examine_image(data, "image")
-    except ImageRejected as error:
-        return Upload.undecoded(data, error.diagnostics())
-    return replace(Upload.of(image, data_url), readings=image.readings())
 
 
 def audit(snapshot: ChainSnapshot, upload: Upload, asked: Search | None = None) -> dict[str, Any]:

@@ -42,8 +42,6 @@ FACES_OF_A_DATA_SET: Final = 4
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
 """Maximum number of images in a batch or cluster that are tried as the gallery's sample. Withdrawn ones are skipped."""
-BATCHES_COUNTED_MAX: Final = 10_000
-"""Unused, since all batches of a model are counted. It is kept for code written for earlier releases."""
 BATCHES_SEARCHED_MAX: Final = 20
 """Number of a model's newest batches that are searched for sample images. Some may be private or withdrawn."""
 MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})

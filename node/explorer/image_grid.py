@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import islice
-from typing import Any, Final
+from typing import Any
 
 from ...consensus.audit.combine_registrations import Result
 from ...consensus.image_records import NO_CLUSTER, Record
@@ -13,15 +12,8 @@ from ...consensus.payloads import ImageBatch
 from ...consensus.statement import BatchHeader, Statement
 from ..api.base.chain_snapshot import ChainSnapshot
 from ..api.base.image_file_storage import ImageFileStore
-from ..api.base.limits import NEWEST_FACES
-from ..index.chain_index import Place
 from ..proofs.batch_cache import CachedBatch
-from ..store.schema import Table
 from .revocation_status import ImageStatuses
-
-BATCHES_SEARCHED_MAX: Final = 20
-FACES_TRIED_MAX: Final = 64
-"""Maximum number of images examined in each batch when choosing the newest images for the home page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,25 +106,6 @@ def face_view(opened: CachedBatch, index: int, objects: ImageFileStore | None) -
     This does not check whether the image was withdrawn or its author's key is compromised.
     """
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
-
-
-def newest_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> list[dict[str, Any]]:
-    """Return the template values for the newest public images.
-
-    An image is left out if it was withdrawn or its author's key is compromised.
-    """
-    return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
-
-
-def _verified_faces(snapshot: ChainSnapshot, objects: ImageFileStore | None) -> Iterator[dict[str, Any]]:
-    standings = ImageStatuses(snapshot)
-    for key, _ in snapshot.chain.reader.scan(Table.LOOKS, reverse=True, limit=BATCHES_SEARCHED_MAX):
-        opened = snapshot.batches.open(snapshot.chain, Place.decode(key))
-        if opened is not None:
-            numbers = range(min(len(opened.records), FACES_TRIED_MAX))
-            yield from (
-                face_view(opened, number, objects) for number in verified_indexes(numbers, opened, standings)
-            )
 
 
 def verified_indexes(numbers: Iterable[int], opened: CachedBatch, standings: ImageStatuses) -> Iterator[int]:

@@ -87,16 +87,6 @@ def root_of(request: web.Request) -> str:
     return "../" * (request.rel_url.raw_path.count("/") - 1) or "./"
 
 
-async def uploaded_image(request: web.Request) -> bytes:
-    """Return the file uploaded in the form's `image` field. Raises `ApiProblem` 400 if there is none."""
-    data = (await uploaded_files(request)).get("image")
-    if not data:
-        raise ApiProblem(
-            400, "bad-request", "no image was sent; choose one and try again", expected="a file", got="none"
-        )
-    return data
-
-
 async def uploaded_files(request: web.Request) -> dict[str, bytes]:
     """Return the contents of the files in a multipart form, by field name."""
     seconds = context_of(request).config.read_body_seconds

@@ -34,7 +34,6 @@ from ..sync.request_timeouts import ReplyClock
 from ..wire.messages import Files, HeldFiles
 from .combined_store import ImageFolders
 from .find_missing_images import MissingImages
-from .on_demand import SINGLE_MAX as SINGLE_MAX  # noqa: PLC0414 - released under this module
 from .on_demand import FetchBusy, OnDemandFetcher
 
 SEARCHES_MAX: Final = 4

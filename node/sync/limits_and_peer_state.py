@@ -335,14 +335,3 @@ def penalty_for(peer: PeerId, error: ConsensusError) -> Action:
     if isinstance(error, RuleViolation) and not error.rule.punish:
         return DropPeer(peer, error.code, error.message)
     return Punish(peer, error.code, error.message)
-
-
-def is_ancestor(node: HeaderNode, of: HeaderNode) -> bool:
-    """Return whether the block `node` is the block `of` or one of its ancestors.
-
-    For blocks on the active chain, `BlockTree.is_ancestor` is faster.
-    """
-    item: HeaderNode | None = of
-    while item is not None and item.height > node.height:
-        item = item.parent
-    return item is not None and item.hash == node.hash

@@ -57,11 +57,6 @@ LOOKS_ASKED_MAX: Final = 32
 
 A client sends several for one image: those of its mirrored, rotated and trimmed versions.
 """
-LOOKS_SCANNED_MAX: Final = 2_000_000
-"""No longer used; kept so that code which imports it still works.
-
-In release 0.2.0, it limited the number of perceptual hashes compared in one search for similar images.
-"""
 
 MATCHES_DEFAULT: Final = 10
 MATCHES_MAX: Final = 50
@@ -85,8 +80,6 @@ UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
 """Limit on the total size of uploaded images that are being examined or waiting to be."""
 UPLOAD_WAIT_SECONDS: Final = 30.0
 """Seconds that an uploaded image may wait for its turn to be decoded. After that, the request fails with 503."""
-WATERMARK_TURN_SECONDS: Final = UPLOAD_WAIT_SECONDS
-"""Former name of `UPLOAD_WAIT_SECONDS`, kept so that code which imports it still works."""
 
 BAN_SECONDS_MAX: Final = 10 * 365 * 86_400
 """Longest ban that the operator can impose: ten years."""
@@ -184,11 +177,6 @@ NEWEST_FACES: Final = 18
 """Number of images that `newest_faces` returns. No page uses it now, but release 0.1.0 offered it."""
 
 SEARCH_CHARACTERS_MAX: Final = 200
-IMAGE_PREVIEW_BYTES_MAX: Final = 512 << 10
-"""No longer used; kept so that code which imports it still works.
-
-In earlier releases, the explorer showed no preview of an uploaded image that had more bytes than this.
-"""
 
 LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED

@@ -11,7 +11,7 @@ import binascii
 import re
 from typing import Final
 
-from ....media.marks.iscc_parser import is_searchable, read_image_codes, read_units
+from ....media.marks.iscc_parser import is_searchable, read_units
 from ....media.marks.manifest_parser import FINGERPRINT
 from ....media.watermark.trustmark_payload import TRUSTMARK, code_of_binding
 from ..base.error_responses import bad_request
@@ -42,15 +42,6 @@ def read_iscc(value: object) -> tuple[bytes, ...]:
     if not units:
         raise bad_request("value", expected="ISCC units of 256 bits, in base64", got=str(value)[:80])
     return tuple(filter(is_searchable, dict.fromkeys(units)))
-
-
-def read_fingerprints(value: object) -> tuple[bytes, ...]:
-    """Return the visual fingerprints in a client's base64 ISCC (International Standard Content Code).
-
-    An ISCC can combine several kinds of fingerprint. Only those of the kind "Image-Code" are returned,
-    without the header that names their kind.
-    """
-    return read_image_codes(b"".join(read_iscc(value)))
 
 
 def read_trustmark(value: object) -> bytes | None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from ....consensus.audit.combine_registrations import Result, result_of
 from ....consensus.audit.not_found_reliability import Search
@@ -36,7 +35,6 @@ They are image batches and each kind of step in making images, such as training.
 
 _STEP_OF = {0: Kind.IMAGE_BATCH.label, **{item.value: item.label for item in StageType}}
 _TYPES = {step: number for number, step in _STEP_OF.items()}
-Entry: TypeAlias = tuple[bytes, StageEntry]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

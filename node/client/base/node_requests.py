@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from ...wire.stall_limit import stall_limit
 from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
-from .connection_errors import is_dropped as is_dropped  # noqa: PLC0414 - released here
 from .connection_errors import unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials

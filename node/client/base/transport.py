@@ -15,7 +15,6 @@ from urllib.parse import quote, urlencode, urlsplit
 import h11
 
 from ...wire.stall_limit import sent_bytes, stall_limit
-from .connecting import RACE_SECONDS as RACE_SECONDS  # noqa: PLC0414 - released here
 from .connecting import READ_BYTES, Connector
 
 HEAD_BYTES_MAX: Final = 2**16

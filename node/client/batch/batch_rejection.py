@@ -12,7 +12,6 @@ from typing import IO, Final
 from ....consensus.base.exit_codes import truncate
 from ....media.errors import GOT_CHARACTERS_MAX, FileRejected
 from ....media.files import file_sources
-from ....media.files.file_names import is_system_file
 from ....media.files.zip_archive import ArchiveUnreadable, open_zip
 from ..base.errors import UsageError
 
@@ -55,13 +54,3 @@ def open_archive(path: Path, file: IO[bytes]) -> Iterator[BatchZipSource]:
         raise BatchRejected(str(path)).because(error) from error
     with archive:
         yield BatchZipSource(path, archive, size_bytes=size)
-
-
-def is_ignored(name: str) -> bool:
-    """Return whether a file is hidden or was created by an operating system."""
-    return is_system_file(name)
-
-
-def check_count(path: Path, count: int) -> None:
-    """Raise BatchRejected if `count` exceeds the limit of files in one folder or archive."""
-    file_sources.check_count(path, count, BatchRejected)

@@ -18,7 +18,6 @@ from ....media.files.file_sources import Source
 from ....media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
 from ....media.workers.python_process import worker_program
 from ....media.workers.worker_calls import SINGLE_THREADED
-from ....media.workers.worker_pool import LENGTH as LENGTH  # noqa: PLC0414 - released under this path
 from ....media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names

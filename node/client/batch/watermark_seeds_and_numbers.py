@@ -123,23 +123,6 @@ def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
     return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
 
 
-def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
-    """Look up image files in the list of watermarks that `facechain mark` wrote, without reading the images.
-
-    Return the seed of the watermarks and each image's number, or None if none of `names` is listed.
-
-    Raises:
-        BatchRejected: the list is damaged, or there are several lists.
-    """
-    sidecars, entries = _sidecars(path, source, names)
-    if len(sidecars) > 1:
-        raise BatchRejected(
-            f"{path} has {len(sidecars)} files named {NUMBERING_FILE}, but only one is allowed"
-        ).with_values(expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
-    numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
-    return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None
-
-
 def _code_prefix(seed: bytes) -> bytes:
     """Return the leading bytes shared by all watermark codes that are derived from the random value `seed`."""
     return split_code(watermark_code(seed, 0))[0]

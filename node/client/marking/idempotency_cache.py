@@ -24,8 +24,6 @@ KEPT_MS: Final = 86_400_000
 """How many milliseconds a labelled image is kept, so that a retry with the same idempotency key gets the same file."""
 KEPT_BYTES_MAX: Final = 2**30
 """Maximum total size of the images kept for retried requests, for each signing key. The oldest are deleted first."""
-KEY_CHARACTERS_MAX: Final = 255
-"""The length up to which release 0.4.0 accepts a key. facechain has no limit now, but other programs may import this."""
 _NONCE_BYTES: Final = 12
 
 

@@ -17,7 +17,6 @@ from .....consensus.audit.extract_provenance import erased_by
 from .....consensus.audit.judgement import judgement_of
 from .....consensus.audit.revocation import Cause, Reason, Severity
 from .....consensus.audit.sibling_proofs import restate_checks
-from .....media.verdict.record_match import is_file_of as is_file_of  # noqa: PLC0414 - released here
 from ...base.errors import NotFoundError
 from ..image.audit import CLAIMS_MAX, Audit, AuditedRegistration, Unproven, audit_hash
 

@@ -92,11 +92,6 @@ async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) ->
     return await search_cutouts(whole, list(cutouts), nominate, examine)
 
 
-async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:
-    """Return the registered image that best matches `image` visually, or None if there is no match."""
-    return (await search_near_duplicates(client, image)).best
-
-
 async def compare_registered(
     client: NodeApi, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:

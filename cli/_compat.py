@@ -1,0 +1,146 @@
+"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from facechain.cli.common.options import path_option
+from facechain.node.client.base.hash_parsing import HASH_DIGITS
+
+if TYPE_CHECKING:
+    from facechain.cli.common.options import Command
+    from facechain.cli.common.progress import Progress
+    from facechain.cli.common.regeneration import RegenerationOptions
+    from facechain.cli.common.submit_image_batch import SubmissionTarget
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.detecting import Detected
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.outbox import Outbox, OutboxBatch
+    from facechain.node.settings.data_dir import DataDir
+
+checkpoint_option = path_option(
+    "--checkpoint",
+    exists=True,
+    default=None,
+    help="Generator file or run folder. [default: the built-in generator]",
+)
+HASH_BYTES: Final = HASH_DIGITS // 2
+PUBLIC_KEY_DIGITS: Final = 64
+
+
+def detect_each(
+    given: Iterable[Path],
+    tell: Callable[[Detected], None],
+    *,
+    roots: bytes,
+    trustmarks: TrustMarkReader,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+) -> None:
+    """Check each image for signs that it is AI-generated, and pass each result to the callback `tell`."""
+    from facechain.cli.common.trusted_network import node_client
+
+    with node_client(api, data_dir, trust_network) as node:
+        for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
+            tell(item)
+
+
+def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
+    """Return the pixel hashes, in hex, of the images in a batch, if the user audited a batch's id instead of an image.
+
+    `found` is the result of that audit. If it was not about a batch, the tuple is empty.
+    """
+    from facechain.node.client.auditing.image.published_seed import pixel_hashes
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.outbox import Outbox
+
+    if found.image is not None:
+        return ()
+    hashes = ask_node(api, data_dir, lambda client: pixel_hashes(client, Outbox.of(data_dir), found.digest))
+    return tuple(digest.hex() for digest in hashes)
+
+
+def trust_options(command: Command) -> Command:
+    """Add `--trust` and `--trust-network`, which name the trusted certificate authorities and network."""
+    from facechain.cli.common.options import file_option, trust_network_option
+
+    command = trust_network_option(command)
+    return file_option(
+        "--trust",
+        exists=True,
+        metavar="FILE",
+        help="Certificates, in PEM, of authorities whose signers you trust.",
+    )(command)
+
+
+def regenerates_identically(
+    story: Provenance, means: RegenerationOptions, *, api: str, data_dir: DataDir
+) -> bool:
+    """Regenerate a registered image, and return whether its pixels match the registered pixel hash."""
+    from facechain.cli.common.regeneration import regenerate_registered
+
+    return regenerate_registered(story, None, means, api=api, data_dir=data_dir).is_exact
+
+
+def deliver(
+    target: SubmissionTarget,
+    outbox: Outbox,
+    group: OutboxBatch,
+    *,
+    key: str,
+    wait: int,
+    folder: BatchFolder | None,
+    with_objects: bool | None,
+    progress: Progress,
+    on_receipt: Callable[[SubmissionReceipt], object],
+    author: LedgerKey | None = None,
+) -> SubmissionReceipt:
+    """Send a batch that is waiting in the outbox, the local folder of signed batches, to the node."""
+    from facechain.cli.common.submit_image_batch import SubmissionReporter, open_author
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.submitter import Submitter
+
+    reporter = SubmissionReporter(target, progress, on_receipt)
+    return reporter.finish(
+        ask_node(
+            target.api,
+            target.data_dir,
+            lambda client: Submitter(
+                client=client,
+                outbox=outbox,
+                open_key=lambda: author or open_author(target, key),
+                **reporter.options,
+            ).deliver(group, wait=wait, folder=folder, upload=with_objects),
+        )
+    )
+
+
+def audit_many(
+    subjects: Sequence[str],
+    *,
+    out: Path | None,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> int:
+    """Audit every image that `subjects` name, print or save the results, and return the most severe exit code.
+
+    Raises:
+        CommandError: a request failed, or the output file `out` already contains something other than audit
+            results. Results already written are kept.
+    """
+    from facechain.cli.registry.audit_many import AuditRun
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+
+    run = AuditRun(
+        policy=RegenerationPolicy(), trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
+    )
+    return run.audit(subjects, out=out, proof=None)

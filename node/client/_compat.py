@@ -1,0 +1,59 @@
+"""Definitions that earlier releases offered and that facechain no longer uses. `facechain.moves` keeps their old paths."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from facechain.media.files.file_sources import Source
+    from facechain.media.verdict.registry_search import Candidate
+    from facechain.node.client.auditing.image.image_reading import AuditedImage
+    from facechain.node.client.base.low_level_client import NodeApi
+
+KEY_CHARACTERS_MAX: Final = 255
+"""The length up to which release 0.4.0 accepts a key. facechain has no limit now, but other programs may import this."""
+
+
+async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:
+    """Return the registered image that best matches `image` visually, or None if there is no match."""
+    from facechain.node.client.auditing.image.near_duplicates import search_near_duplicates
+
+    return (await search_near_duplicates(client, image)).best
+
+
+def is_ignored(name: str) -> bool:
+    """Return whether a file is hidden or was created by an operating system."""
+    from facechain.media.files.file_names import is_system_file
+
+    return is_system_file(name)
+
+
+def check_count(path: Path, count: int) -> None:
+    """Raise BatchRejected if `count` exceeds the limit of files in one folder or archive."""
+    from facechain.media.files import file_sources
+    from facechain.node.client.batch.batch_rejection import BatchRejected
+
+    file_sources.check_count(path, count, BatchRejected)
+
+
+def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
+    """Look up image files in the list of watermarks that `facechain mark` wrote, without reading the images.
+
+    Return the seed of the watermarks and each image's number, or None if none of `names` is listed.
+
+    Raises:
+        BatchRejected: the list is damaged, or there are several lists.
+    """
+    from facechain.media.watermark.registration_code import NUMBERING_FILE, split_code
+    from facechain.node.client.batch.batch_rejection import BatchRejected
+    from facechain.node.client.batch.watermark_seeds_and_numbers import _sidecars, indices_of
+
+    sidecars, entries = _sidecars(path, source, names)
+    if len(sidecars) > 1:
+        raise BatchRejected(
+            f"{path} has {len(sidecars)} files named {NUMBERING_FILE}, but only one is allowed"
+        ).with_values(expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
+    numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
+    return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None
