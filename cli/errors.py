@@ -16,10 +16,10 @@ from typing import Final
 
 import click
 
-from ..media.system.command_lines import join_words
-from ..media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
-from ..media.system.systemd import Priority, with_priority
-from ..node.client.base.errors import (
+from facechain.media.system.command_lines import join_words
+from facechain.media.system.install_hints import install_hint, installed_opencv, opencv_repair_hint
+from facechain.media.system.systemd import Priority, with_priority
+from facechain.node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
     ClientError,
@@ -29,6 +29,7 @@ from ..node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
+
 from .terminal_text import escaped, for_stderr
 
 __all__ = (

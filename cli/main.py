@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
+from facechain.media.system.platforms import IS_POSIX, UnsupportedSystemError, use_utf8_output
+
 from .errors import ARGUMENTS, ExitCode, advice_of, report
 from .help_pages import IS_BRIEF, use_plain_help
 
@@ -220,7 +221,7 @@ def print_version(context: click.Context, _option: click.Parameter, asked: bool)
     """Print the version and exit, if `--version` was given."""
     if not asked or context.resilient_parsing:
         return
-    from .. import __version__
+    from facechain import __version__
 
     click.echo(f"facechain, version {__version__}")
     context.exit()
@@ -281,7 +282,7 @@ def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
     if not (advice_of(error) or isinstance(error, click.MissingParameter)):
         return None
     if not IS_POSIX:  # Windows has no keys, nodes or test networks
-        from ..node.client.base.node_requests import START_THE_NODE
+        from facechain.node.client.base.node_requests import START_THE_NODE
 
         is_down = advice_of(error) == START_THE_NODE
         return "name a running node of the network with --api URL" if is_down else None

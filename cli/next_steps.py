@@ -17,19 +17,20 @@ from typing import Final
 
 import click
 
-from ..consensus.base.exit_codes import ReportedError
-from ..media.dataset.link import is_web_address
-from ..media.system.trial_hint import QUICK_WAY
-from ..node.client.base.errors import ClientError
-from ..node.client.base.links import is_local_link, read_link
-from ..node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
-from ..node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
-from ..node.client.submitting.delivery import KEPT_NOTE, RESUME_ADVICE
-from ..node.client.submitting.key_rotation_lookup import NO_ROLE
-from ..node.keys.keystore import KeyNotFound, Keystore
-from ..node.settings.data_dir import DataDir, default_data_dir
-from ..node.settings.genesis_file import MISSING_GENESIS_ADVICE
-from ..node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.dataset.link import is_web_address
+from facechain.media.system.trial_hint import QUICK_WAY
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.links import is_local_link, read_link
+from facechain.node.client.base.node_requests import START_THE_NODE, TOKEN_CODE, NodeRefused
+from facechain.node.client.base.node_url import API_VARIABLE, DEFAULT_API, base_url, without_credentials
+from facechain.node.client.submitting.delivery import KEPT_NOTE, RESUME_ADVICE
+from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
+from facechain.node.keys.keystore import KeyNotFound, Keystore
+from facechain.node.settings.data_dir import DataDir, default_data_dir
+from facechain.node.settings.genesis_file import MISSING_GENESIS_ADVICE
+from facechain.node.settings.shipped_units import SERVICE_DATA_DIR, SERVICE_UNIT
+
 from .common.key_files_and_passphrases import NO_KEY, usual_key
 from .errors import advice_of, changed_command
 from .testnet.commands import FOLDER, join_command

@@ -15,8 +15,9 @@ from typing import Final
 
 import numpy as np
 
-from ..media.files.atomic_write import write_atomically
-from ..media.files.synced import make_folders
+from facechain.media.files.atomic_write import write_atomically
+from facechain.media.files.synced import make_folders
+
 from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
 from .clusters.feature_space import Floats, pixel_rows
 from .clusters.kmeans import KMeansBackend, find_centroids, nearest_centroids

@@ -12,8 +12,9 @@ from typing import Any
 
 import torch
 
-from ..media.errors import REFUSED
-from ..media.system.resources import cpu_quota_cores
+from facechain.media.errors import REFUSED
+from facechain.media.system.resources import cpu_quota_cores
+
 from .errors import ConfigError, ProducerError
 from .malloc_tuning import keep_freed_memory
 

@@ -5,11 +5,11 @@ The command line prints such an error's message and ends with its exit code.
 
 from __future__ import annotations
 
-from ..consensus.base.exit_codes import ExitCode
-from ..media.errors import REFUSED, ExplainedError
-from ..media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
-from ..media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
-from ..media.errors import check_range as check_range  # noqa: PLC0414 - same
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.errors import REFUSED, ExplainedError
+from facechain.media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
+from facechain.media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
+from facechain.media.errors import check_range as check_range  # noqa: PLC0414 - same
 
 FAILED = ExitCode.FAILED
 

@@ -8,7 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from ..media.files.atomic_write import write_file
+from facechain.media.files.atomic_write import write_file
+
 from .errors import ReportError
 
 PNG_BYTES_MAX = 8 * 2**20

@@ -14,7 +14,8 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..media.watermark.interface import Watermarks
+from facechain.media.watermark.interface import Watermarks
+
 from .batch.build_release_filter import ReferenceFaces
 from .batch.damaged_folder import Submitted
 from .batch.description import BatchDescription

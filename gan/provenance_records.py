@@ -14,18 +14,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..consensus.audit.model_terms import image_terms, model_terms
-from ..consensus.base.hashing import ZERO_HASH
-from ..consensus.enums_and_permissions import StageType
-from ..consensus.payloads import (
+from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.base.hashing import ZERO_HASH
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import (
     MAX_KEY_BYTES,
     MAX_NAME_BYTES,
     MAX_STAGE_DETAILS,
     MAX_STAGE_INPUTS,
     MAX_VALUE_BYTES,
 )
-from ..media.dataset.layout import STAGE_FILE
-from ..media.files.atomic_write import write_atomically
+from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.files.atomic_write import write_atomically
+
 from .errors import StageError
 from .json_files import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
 

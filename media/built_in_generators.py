@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ..consensus.audit.model_terms import CELEBA_GENERATORS, PORTRAITS_GENERATOR
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, PORTRAITS_GENERATOR
 
 _ASSETS: Final = Path(__file__).parents[1] / "gan" / "assets"
 

@@ -5,8 +5,8 @@ Their base class, `ExplainedError`, is also used by the package that trains gene
 
 from __future__ import annotations
 
-from ..consensus.base.exit_codes import GOT_CHARACTERS_MAX as GOT_CHARACTERS_MAX  # noqa: PLC0414 - a released name
-from ..consensus.base.exit_codes import ErrorWithValues, ExitCode, format_error, truncate
+from facechain.consensus.base.exit_codes import GOT_CHARACTERS_MAX as GOT_CHARACTERS_MAX  # noqa: PLC0414 - a released name
+from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode, format_error, truncate
 
 USAGE = ExitCode.USAGE
 REFUSED = ExitCode.REFUSED

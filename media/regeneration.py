@@ -15,12 +15,12 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
+from facechain.consensus.base.hashing import sha256
 from facechain.media.built_in_generators import (
     PORTRAITS,
     built_in_generator,
 )
 
-from ..consensus.base.hashing import sha256
 from .errors import MissingPackageError
 from .onnx_network import OnnxNetwork
 from .pixels.pixel_hashing import Pixels

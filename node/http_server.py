@@ -13,7 +13,8 @@ from typing import Final, Self, cast
 
 from aiohttp import web
 
-from ..consensus.base.exit_codes import CodedError
+from facechain.consensus.base.exit_codes import CodedError
+
 from .api.base.c2pa_manifest_index import ManifestIndex
 from .api.base.chain_snapshot import SnapshotReader
 from .api.base.image_file_storage import ImageFileStore

@@ -15,10 +15,11 @@ import signal
 from functools import partial
 from pathlib import Path
 
-from ..consensus.params import Genesis
-from ..media.files.atomic_write import Durability, write_file
-from ..media.system.signals import call_on_signals, posix_signal
-from ..media.system.systemd import notify_ready
+from facechain.consensus.params import Genesis
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.system.signals import call_on_signals, posix_signal
+from facechain.media.system.systemd import notify_ready
+
 from .api.base.marking_interface import MarkingPort
 from .api.base.node_interface import Registrar, WitnessPort
 from .interpreter_tuning import tune_interpreter

@@ -15,15 +15,16 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
-from ..consensus.base.ed25519 import check_library
-from ..consensus.base.signing import LedgerKey, NodeKey
-from ..consensus.block import Block, SealedHeader
-from ..consensus.enums_and_permissions import SEALING_ROLE
-from ..consensus.params import Genesis
-from ..consensus.statement import Statement
-from ..consensus.upgrade import SUPPORTED_VERSIONS
-from ..media.marks.facts.trust_lists import load_trust_lists
-from ..version import find_version
+from facechain.consensus.base.ed25519 import check_library
+from facechain.consensus.base.signing import LedgerKey, NodeKey
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import Genesis
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+from facechain.media.marks.facts.trust_lists import load_trust_lists
+from facechain.version import find_version
+
 from .api.auth.admin_access import AdminAccess
 from .api.auth.named_tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged

@@ -21,10 +21,10 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from ..consensus.withhold_or_erase_requests import FileState
-from ..media.errors import CertificateError, SigningError, WatermarkSizeError
-from ..media.files.temporary import temporary_folder
-from ..media.files.zip_archive import (
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.errors import CertificateError, SigningError, WatermarkSizeError
+from facechain.media.files.temporary import temporary_folder
+from facechain.media.files.zip_archive import (
     ARCHIVE_STARTS,
     ARCHIVE_SUFFIX,
     ArchiveUnreadable,
@@ -32,7 +32,8 @@ from ..media.files.zip_archive import (
     list_members,
     open_zip,
 )
-from ..media.system.install_hints import install_hint
+from facechain.media.system.install_hints import install_hint
+
 from .api.base.error_responses import RULE_STATUS, ApiProblem
 from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.marking_interface import MarkingStatus
@@ -52,7 +53,8 @@ from .keys.owner_only_files import UnsafePermissions
 from .settings.signing_certificates import CertificateWatch, certificate_files
 
 if TYPE_CHECKING:
-    from ..consensus.base.signing import LedgerKey
+    from facechain.consensus.base.signing import LedgerKey
+
     from .api.base.marking_interface import MarkChoices, MarkedUpload, RegistrationCredentials
     from .image_store.comparison_thumbnails import References
     from .settings.config import NodeConfig
@@ -354,7 +356,7 @@ def _why_unavailable(error: Exception) -> str:
 
 
 def _has_expired(error: Exception) -> bool:
-    from ..media.marks.certificates import CertificateExpiredError  # noqa: PLC0415
+    from facechain.media.marks.certificates import CertificateExpiredError  # noqa: PLC0415
 
     return isinstance(error, CertificateExpiredError)
 
@@ -364,7 +366,7 @@ def _signing_problem(error: Exception) -> ApiProblem:
 
     The HTTP error reveals neither local paths nor the output of an external signing command.
     """
-    from ..media.marks.signatures.time_stamps import TimeStampError  # noqa: PLC0415
+    from facechain.media.marks.signatures.time_stamps import TimeStampError  # noqa: PLC0415
 
     _log.error("an image was not signed: %s", error)
     if isinstance(error, TimeStampError):

@@ -11,13 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ...media.system.signals import call_on_signals
-from ...media.system.systemd import notify_ready
-from ...node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
-from ...node.client.submitting.statement_signing import Author
-from ...node.settings.data_dir import known_network
-from ..common.key_files_and_passphrases import Passphrases, open_key
-from ..common.options import (
+from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
+from facechain.cli.common.options import (
     api_option,
     data_dir_option,
     examples,
@@ -25,14 +20,19 @@ from ..common.options import (
     key_option,
     passphrase_file_option,
 )
-from ..common.output import columns, emit, facts, say
-from ..common.submit_statement import Signing, report_receipt, statement_options
-from ..errors import NotFoundError, UsageError
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.submit_statement import Signing, report_receipt, statement_options
+from facechain.cli.errors import NotFoundError, UsageError
+from facechain.media.system.signals import call_on_signals
+from facechain.media.system.systemd import notify_ready
+from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from facechain.node.client.submitting.statement_signing import Author
+from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
-    from ...node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
-    from ...node.client.witnessing.witness import WitnessReport
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.base.checkpoint_status import Checkpoints, EndorsedBlock
+    from facechain.node.client.witnessing.witness import WitnessReport
+    from facechain.node.settings.data_dir import DataDir
 
 KEY_DIGITS: Final = 16
 
@@ -57,8 +57,8 @@ def create(*, height: int | None, signing: Signing) -> None:
     tip. It relies on the node to say which block that is, so use your own node. The command records each vote
     in the data directory, and never signs for two different chains.
     """
-    from ...node.client.base.admin_approval_counts import votes_for_checkpoint
-    from ...node.client.witnessing.checkpoint_signer import create_checkpoint
+    from facechain.node.client.base.admin_approval_counts import votes_for_checkpoint
+    from facechain.node.client.witnessing.checkpoint_signer import create_checkpoint
 
     author, data_dir = signing.author(), signing.data_dir
     signed_height, status = signing.ask(
@@ -139,9 +139,9 @@ def witness(
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
     """Follow the chain of the node at `api` and sign checkpoints with `author`'s key, until SIGINT or SIGTERM."""
-    from ...node.client.base.api_tokens import api_token
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.witnessing.witness import Witness
+    from facechain.node.client.base.api_tokens import api_token
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.witnessing.witness import Witness
 
     def new_client() -> NodeApi:
         return NodeApi(api, token=api_token(data_dir))
@@ -159,8 +159,8 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Print the newest checkpoint, how far proof files verify elsewhere, and whose votes are missing."""
-    from ...node.client.administering.proof_reach import check_proof_reach
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.administering.proof_reach import check_proof_reach
+    from facechain.node.client.base.api_tokens import ask_node
 
     checkpoints = ask_node(api, data_dir, lambda client: client.checkpoints())
     reach = ask_node(api, data_dir, lambda client: check_proof_reach(client, checkpoints))

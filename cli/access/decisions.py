@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ..common.output import columns, emit, say
-from ..errors import ExitCode, UsageError
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.errors import ExitCode, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from ...consensus.payloads import RoleApproval, RoleProposal
-    from ...node.client.administering.decisions import Decision
-    from ..common.submit_statement import Signing
+    from facechain.cli.common.submit_statement import Signing
+    from facechain.consensus.payloads import RoleApproval, RoleProposal
+    from facechain.node.client.administering.decisions import Decision
 
 
 def warn(warnings: Iterable[str]) -> None:
@@ -26,7 +26,7 @@ def checked(payload: RoleProposal) -> RoleProposal:
 
     The check encodes and decodes the proposal, because the decoder enforces the protocol's rules.
     """
-    from ...consensus.base.errors import DecodeError
+    from facechain.consensus.base.errors import DecodeError
 
     try:
         return type(payload).decode(payload.encode())
@@ -36,7 +36,7 @@ def checked(payload: RoleProposal) -> RoleProposal:
 
 def submit_all(signing: Signing, steps: Sequence[tuple[str, RoleProposal | RoleApproval]]) -> int:
     """Submit each (description, payload), print how the decisions stand, and return the exit code."""
-    from ...node.client.administering.decisions import submit_decisions
+    from facechain.node.client.administering.decisions import submit_decisions
 
     if not steps:
         return report_decisions(signing, [])

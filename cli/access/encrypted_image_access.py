@@ -7,11 +7,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.dataset.link import is_web_address
-from ...node.settings.data_dir import known_network
-from ..common.hexadecimal import batch_id_of, read_hash
-from ..common.key_files_and_passphrases import Passphrases, open_key, public_key
-from ..common.options import (
+from facechain.cli.common.hexadecimal import batch_id_of, read_hash
+from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key, public_key
+from facechain.cli.common.options import (
     LongNameOption,
     api_option,
     data_dir_option,
@@ -21,15 +19,17 @@ from ..common.options import (
     json_option,
     passphrase_file_option,
 )
-from ..common.output import emit, facts, say
-from ..common.submit_statement import Signing, statement_options
-from ..errors import UsageError
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.errors import UsageError
+from facechain.media.dataset.link import is_web_address
+from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
-    from ...consensus.payloads import ViewGrant
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.decrypting import DecryptionKey
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.payloads import ViewGrant
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.decrypting import DecryptionKey
+    from facechain.node.settings.data_dir import DataDir
 
 OUT = file_option(
     "--out",
@@ -73,7 +73,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     """
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-    from ...node.keys.view_keys import public_bytes, write_view_key
+    from facechain.node.keys.view_keys import public_bytes, write_view_key
 
     made = X25519PrivateKey.generate()
     passphrase = None if no_passphrase else Passphrases(file=passphrase_file).new(out.name)
@@ -124,8 +124,8 @@ def grant(
     A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
     `view show` refuse the grant.
     """
-    from ...consensus.enums_and_permissions import Kind
-    from ...node.client.decrypting import draft_grant
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.node.client.decrypting import draft_grant
 
     batch_id = read_hash("BATCH", batch_id_of(batch, signing.api, signing.data_dir))
     viewer_key = public_key(signing.data_dir, viewer)
@@ -169,10 +169,10 @@ def open_grant(
     GRANT is the id of the statement by which the batch's author gave you access (`view grant`). That
     statement holds the batch's key, encrypted for your view key.
     """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.decrypting import find_grant
-    from ...node.keys import view_keys
-    from ...node.keys.owner_only_files import create_private_file
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.decrypting import find_grant
+    from facechain.node.keys import view_keys
+    from facechain.node.keys.owner_only_files import create_private_file
 
     wanted = read_hash("GRANT", grant_id)
     trusted = known_network(data_dir)
@@ -238,8 +238,8 @@ def show(
     Name a BATCH by its link or id, or one IMAGE by its hash or file. Each image is checked against its record on the
     chain.
     """
-    from ...node.client.base.api_tokens import ask_node
-    from ..common.decrypted_images import fetch_images
+    from facechain.cli.common.decrypted_images import fetch_images
+    from facechain.node.client.base.api_tokens import ask_node
 
     if [view_key, content_key, key].count(None) != 2:
         raise UsageError("give exactly one of --view-key, --content-key and --key")
@@ -248,7 +248,7 @@ def show(
     if content_key is not None:
         opener = _content_key(content_key)
     elif view_key is not None:
-        from ...node.keys.view_keys import read_view_key
+        from facechain.node.keys.view_keys import read_view_key
 
         opener = read_view_key(view_key, passphrases.existing)
     else:
@@ -266,8 +266,8 @@ def show(
 
 
 def _content_key(path: Path) -> bytes:
-    from ...node.keys.owner_only_files import read_private_file
-    from ...node.keys.view_keys import CONTENT_KEY_BYTES
+    from facechain.node.keys.owner_only_files import read_private_file
+    from facechain.node.keys.view_keys import CONTENT_KEY_BYTES
 
     secret = read_private_file(path, max_bytes=CONTENT_KEY_BYTES)
     if len(secret) != CONTENT_KEY_BYTES:

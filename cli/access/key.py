@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from ..common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
-from ..common.options import (
+from facechain.cli.common.key_files_and_passphrases import NEW_PASSPHRASE, Passphrases, ledger_key_info
+from facechain.cli.common.options import (
     data_dir_option,
     examples,
     file_option,
@@ -17,14 +17,15 @@ from ..common.options import (
     passphrase_file_option,
     path_option,
 )
-from ..common.output import columns, emit, facts, say
-from ..common.submit_statement import Signing, statement_options
-from ..errors import RefusedError, UsageError
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.errors import RefusedError, UsageError
+
 from .decisions import warn
 
 if TYPE_CHECKING:
-    from ...node.keys.keystore import KeyInfo, Keystore
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.keys.keystore import KeyInfo, Keystore
+    from facechain.node.settings.data_dir import DataDir
 
 NAME_ARGUMENT = click.argument("name")
 """The click argument for the name of a key in the data directory."""
@@ -61,7 +62,7 @@ def new(
     Other commands take NAME as --key. Before the key can register images or mine, an administrator must grant
     its public key a role, with `facechain role propose`.
     """
-    from ...node.keys.keystore import Keystore
+    from facechain.node.keys.keystore import Keystore
 
     keystore = Keystore(data_dir.keys)
     keystore.check_free(name)
@@ -74,8 +75,8 @@ def new(
 @json_option
 def list_keys(*, data_dir: DataDir, as_json: bool) -> None:
     """List the keys of the data directory."""
-    from ...node.keys.keystore import Keystore, KeystoreError
-    from ...node.keys.owner_only_files import UnsafePermissions
+    from facechain.node.keys.keystore import Keystore, KeystoreError
+    from facechain.node.keys.owner_only_files import UnsafePermissions
 
     keystore = Keystore(data_dir.keys)
     infos: list[KeyInfo] = []
@@ -152,7 +153,7 @@ def export(
     The copy keeps the key's passphrase unless you choose a new one. If the key is not encrypted, you must
     choose a passphrase for the copy. The command says whether it checked the passphrase.
     """
-    from ...node.keys.keystore import Keystore, inspect_key_file, write_key_file
+    from facechain.node.keys.keystore import Keystore, inspect_key_file, write_key_file
 
     if out.exists():
         raise RefusedError(f"{out} already exists", advice="choose another name")
@@ -183,7 +184,7 @@ def _check_passphrase(keystore: Keystore, name: str, passphrases: Passphrases, *
 
     A passphrase from the environment may belong to another key, so it must not prevent a backup.
     """
-    from ...node.keys.keystore import KeyRefused
+    from facechain.node.keys.keystore import KeyRefused
 
     unchecked = "the copy's passphrase was not checked; to check it, export with --check"
     if passphrases.source is None and not is_required:
@@ -218,7 +219,7 @@ def import_key(
     An encrypted key keeps its passphrase. Files from other programs work too, such as those of `openssl
     genpkey -algorithm ed25519`.
     """
-    from ...node.keys.keystore import Keystore
+    from facechain.node.keys.keystore import Keystore
 
     passphrases = Passphrases(file=passphrase_file)
     info = Keystore(data_dir.keys).import_file(
@@ -244,7 +245,7 @@ def link(name: str, public_key: Path, *, sign_command: str, data_dir: DataDir, a
     PUBLIC_KEY is a file with its Ed25519 public key, in PEM or DER. The signing command is tested now, and run
     for each later signature. It must not log signatures, because one of them decrypts a private batch.
     """
-    from ...node.keys.keystore import Keystore
+    from facechain.node.keys.keystore import Keystore
 
     _report(Keystore(data_dir.keys).link(name, public_key, sign_command), as_json=as_json)
 
@@ -264,11 +265,11 @@ def rotate(*, new_key: str, signing: Signing, force: bool = False) -> None:
     viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
     mining key. Restart marking clients with NEW: it registers the images that wait under the old key.
     """
-    from ...consensus.base.signing import Purpose
-    from ...consensus.enums_and_permissions import Kind
-    from ...consensus.payloads import KeyRotate
-    from ...node.client.administering.proof_reach import has_checkpoint
-    from ...node.client.administering.role_checks import check_rotation
+    from facechain.consensus.base.signing import Purpose
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import KeyRotate
+    from facechain.node.client.administering.proof_reach import has_checkpoint
+    from facechain.node.client.administering.role_checks import check_rotation
 
     old, new = signing.author(), signing.open_key(new_key)
     consent = new.sign(Purpose.KEY_ROTATE, signing.ask(old.greet).network_id, old.key.public)

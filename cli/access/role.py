@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.confusable_key_names import check_approval, note_with_name
-from ..common.hexadecimal import read_hash
-from ..common.key_files_and_passphrases import public_key
-from ..common.options import (
+from facechain.cli.common.confusable_key_names import check_approval, note_with_name
+from facechain.cli.common.hexadecimal import read_hash
+from facechain.cli.common.key_files_and_passphrases import public_key
+from facechain.cli.common.options import (
     LongNameOption,
     api_option,
     data_dir_option,
@@ -21,18 +21,19 @@ from ..common.options import (
     json_option,
     network_option,
 )
-from ..common.output import columns, emit, say
-from ..common.submit_statement import Signing, statement_options
-from ..common.trusted_network import trusted_network
-from ..errors import CommandError, ExitCode, UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.common.trusted_network import trusted_network
+from facechain.cli.errors import CommandError, ExitCode, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .decisions import checked, submit_all, warn
 from .stolen_key import describe_reinstatement, revoke_stolen, trace
 
 if TYPE_CHECKING:
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import Proposal, Proposals, RoleHolding, Roles
+    from facechain.node.settings.data_dir import DataDir
 
 ROLE_NAMES = ("admin", "producer", "submitter", "viewer")
 GRANT, REVOKE = "grant", "revoke"
@@ -102,10 +103,10 @@ def propose(
 
     SUBJECT is a public key, or the name of a key on this machine.
     """
-    from ...consensus.enums_and_permissions import Kind, Role, RoleAction
-    from ...consensus.payloads import RoleProposal
-    from ...node.client.administering.role_checks import check_proposal
-    from ...node.client.submitting.confusable_key_names import role_for_name
+    from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
+    from facechain.consensus.payloads import RoleProposal
+    from facechain.node.client.administering.role_checks import check_proposal
+    from facechain.node.client.submitting.confusable_key_names import role_for_name
 
     if grant == revoke:
         raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
@@ -147,10 +148,10 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
     NUMBER must be more than half of all administrators. The present quorum has to approve the change. Needs
     protocol version 2.
     """
-    from ...consensus.enums_and_permissions import Kind, Role, RoleAction
-    from ...consensus.payloads import RoleProposal
-    from ...consensus.statement import ABSENT
-    from ...node.client.administering.role_checks import check_quorum
+    from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
+    from facechain.consensus.payloads import RoleProposal
+    from facechain.consensus.statement import ABSENT
+    from facechain.node.client.administering.role_checks import check_quorum
 
     payload = RoleProposal(
         action=RoleAction.QUORUM,
@@ -175,9 +176,9 @@ def quorum(*, number: int, note: str, signing: Signing) -> None:
 @statement_options
 def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), force: bool = False) -> int:
     """Approve one or more proposals; `facechain role list` shows the ids."""
-    from ...consensus.enums_and_permissions import Kind
-    from ...consensus.payloads import RoleApproval
-    from ...node.client.administering import role_checks
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import RoleApproval
+    from facechain.node.client.administering import role_checks
 
     proposals = [read_hash("PROPOSAL_ID", text) for text in dict.fromkeys((proposal_id, *more))]
     for proposal in proposals:
@@ -202,7 +203,7 @@ def approve(*, proposal_id: str, signing: Signing, more: tuple[str, ...] = (), f
 @json_option
 def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List who holds which role, and the proposals that wait for approvals."""
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
         return await client.roles(at), await client.proposals()
@@ -262,10 +263,10 @@ def prove(
 
     The proof is then checked as `facechain verify` would, against the headers in the data directory.
     """
-    from ...media.files.synced import sync_output
-    from ...node.client.auditing.trust.role_proof import fetch_with_headers
-    from ...node.client.auditing.trust.trust_store import TrustStore
-    from ..output_formatting.role_proof import judge
+    from facechain.cli.output_formatting.role_proof import judge
+    from facechain.media.files.synced import sync_output
+    from facechain.node.client.auditing.trust.role_proof import fetch_with_headers
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
 
     trusted = trusted_network(network, data_dir)
     store = None if trusted is None else TrustStore(data_dir.audits, trusted)

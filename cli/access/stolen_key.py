@@ -7,21 +7,22 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..common.key_files_and_passphrases import public_key
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
-from ..common.output import columns, emit, say
-from ..common.submit_statement import Signing, statement_options
-from ..errors import ExitCode, UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.key_files_and_passphrases import public_key
+from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.errors import ExitCode, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .decisions import checked, lacking_approvals, report_decisions, submit_all, warn
 
 if TYPE_CHECKING:
-    from ...consensus.reinstatement import Target
-    from ...node.client.administering.revoking import Revocation
-    from ...node.client.administering.stolen_key import SuspectStatement, Theft
-    from ...node.client.base.responses import RoleHolding
-    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.reinstatement import Target
+    from facechain.node.client.administering.revoking import Revocation
+    from facechain.node.client.administering.stolen_key import SuspectStatement, Theft
+    from facechain.node.client.base.responses import RoleHolding
+    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.settings.data_dir import DataDir
 
 _IMAGE_OF_BATCH: Final = re.compile(r"([0-9a-fA-F]{64}):([0-9]{1,7})")
 _REVOKED: Final = "The key is revoked: neither it nor a successor holds a role."
@@ -54,8 +55,8 @@ def revoke_stolen(*, subject: str, suspect_since: int, note: str, signing: Signi
     Each administrator of a quorum runs the command, until it says that the key is revoked. In the JSON, that is
     `revoked`. The exit code is 0 also while approvals or a block are awaited, and 2 if the thief is a key ahead.
     """
-    from ...node.client.administering.revoking import revoke_stolen_key
-    from ...node.client.administering.role_checks import check_stolen_roles
+    from facechain.node.client.administering.revoking import revoke_stolen_key
+    from facechain.node.client.administering.role_checks import check_stolen_roles
 
     theft = _trace(subject, suspect_since, signing.api, signing.data_dir)
     proposals = [checked(item) for item in theft.revocations(note)]
@@ -205,8 +206,8 @@ def reinstate(
     A quorum of administrators must agree, by running the same command or `facechain role approve`. A target
     that is withdrawn again meanwhile stays withdrawn, and an erased file stays erased. Needs protocol version 3.
     """
-    from ...consensus.reinstatement import split_targets
-    from ...node.client.administering.reinstating import (
+    from facechain.consensus.reinstatement import split_targets
+    from facechain.node.client.administering.reinstating import (
         check_can_reinstate,
         choose_targets,
         draft_reinstatements,
@@ -243,15 +244,15 @@ def describe_reinstatement(count: int) -> str:
 
 
 def _trace(subject: str, since: int, api: str, data_dir: DataDir) -> Theft:
-    from ...node.client.administering.stolen_key import trace_theft
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.administering.stolen_key import trace_theft
+    from facechain.node.client.base.api_tokens import ask_node
 
     key = public_key(data_dir, subject)
     return ask_node(api, data_dir, lambda client: trace_theft(client, key, since))
 
 
 def _read_target(text: str, signing: Signing) -> Target | WithdrawalTarget:
-    from ...consensus.reinstatement import Target
+    from facechain.consensus.reinstatement import Target
 
     found = _IMAGE_OF_BATCH.fullmatch(text)
     return (

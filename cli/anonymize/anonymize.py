@@ -9,28 +9,29 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.generator_options import folders_are_people_option
-from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit, say
-from ..common.ray_options import EngineOptions, engine_options
-from ..common.submit_image_batch import bars
-from ..errors import UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.generator_options import folders_are_people_option
+from facechain.cli.common.options import data_dir_option, examples, json_option
+from facechain.cli.common.output import emit, say
+from facechain.cli.common.ray_options import EngineOptions, engine_options
+from facechain.cli.common.submit_image_batch import bars
+from facechain.cli.errors import UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .face_options import FaceOptions, face_options
 from .output_options import output_options
 from .report import counted, print_report
 from .review import review_options, run_and_review
 
 if TYPE_CHECKING:
-    from ...gan.data.datasets import FaceSet
-    from ...media.anonymization.conversion.output_options import OutputOptions
-    from ...media.anonymization.detection import Detector
-    from ...media.anonymization.painter import FacePainter
-    from ...media.anonymization.stand_ins.portraits import StandIns
-    from ...media.marks.marker import Marker
-    from ...node.settings.data_dir import DataDir
-    from ..common.certificate_options import MarkSigner
+    from facechain.cli.common.certificate_options import MarkSigner
+    from facechain.gan.data.datasets import FaceSet
+    from facechain.media.anonymization.conversion.output_options import OutputOptions
+    from facechain.media.anonymization.detection import Detector
+    from facechain.media.anonymization.painter import FacePainter
+    from facechain.media.anonymization.stand_ins.portraits import StandIns
+    from facechain.media.marks.marker import Marker
+    from facechain.node.settings.data_dir import DataDir
 
 
 class _PathOrUrl(click.Path):
@@ -136,9 +137,9 @@ def anonymize(
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
     Photographs and results may also be in S3 (extra 's3').
     """
-    from ...media.anonymization.anonymize_review_and_mark import Anonymizer
-    from ...media.anonymization.painter import FacePainter
-    from ...media.marks.manifest_builder import Origin
+    from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
+    from facechain.media.anonymization.painter import FacePainter
+    from facechain.media.marks.manifest_builder import Origin
 
     others = (no_steering, faces.no_replace, keep_credit, review, decisions, *astuple(output))
     is_local = cluster.engine == "local" and all(isinstance(path, Path) for path in (*photos, out))
@@ -191,7 +192,7 @@ def _check_k(k: int | None, *, fits_k: bool, folders_are_people: bool) -> None:
 
 
 def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
-    from ...media.anonymization import open_stand_ins
+    from facechain.media.anonymization import open_stand_ins
 
     with bars() as progress:
         stand_ins = open_stand_ins(path, detector, on_progress=progress)
@@ -203,7 +204,7 @@ def _read_stand_ins(path: Path, detector: Detector) -> StandIns:
 
 
 def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
-    from ...gan.data.aligned_crops import open_people
+    from facechain.gan.data.aligned_crops import open_people
 
     faces = open_people(source, folders_are_people=folders_are_people)
     for line in faces.census.lines():
@@ -214,8 +215,8 @@ def _read_people(source: Path, *, folders_are_people: bool) -> FaceSet:
 def _release(
     faces: FaceSet, out: Path, *, k: int, marker: Marker | None, painter: FacePainter, as_json: bool
 ) -> None:
-    from ...gan.data.person_folders import guess_warning
-    from ...media.anonymization import release_k_anonymous
+    from facechain.gan.data.person_folders import guess_warning
+    from facechain.media.anonymization import release_k_anonymous
 
     warning = guess_warning(faces)
     groups = release_k_anonymous(

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import add_options, bundle_options, file_option
-from ..errors import UsageError
+from facechain.cli.common.options import add_options, bundle_options, file_option
+from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from ...media.anonymization.detection import Detector
-    from ...media.anonymization.face_covers import Cover
+    from facechain.media.anonymization.detection import Detector
+    from facechain.media.anonymization.face_covers import Cover
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,14 +36,14 @@ class FaceOptions:
 
     def chosen_cover(self) -> Cover:
         """Return the cover that `--cover` names."""
-        from ...media.anonymization.face_covers import Cover
+        from facechain.media.anonymization.face_covers import Cover
 
         return Cover(self.cover)
 
     def open_detector(self) -> Detector:
         """Load the face detector that the options choose."""
-        from ...media.anonymization import ALIGNED, open_detector
-        from ...media.anonymization.detection import Sensitivity
+        from facechain.media.anonymization import ALIGNED, open_detector
+        from facechain.media.anonymization.detection import Sensitivity
 
         if self.aligned:
             return ALIGNED

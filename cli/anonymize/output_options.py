@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from ..common.options import add_options, bundle_options
+from facechain.cli.common.options import add_options, bundle_options
 
 
 def output_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -32,6 +32,6 @@ def output_options(command: Callable[..., object]) -> Callable[..., object]:
 
 
 def _output(**given: Any) -> object:
-    from ...media.anonymization.conversion.output_options import OutputOptions
+    from facechain.media.anonymization.conversion.output_options import OutputOptions
 
     return OutputOptions(file_format=given.pop("format"), **given)

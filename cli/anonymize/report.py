@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
-from ..common.failed_files import raise_failures
-from ..common.output import emit, say
+from facechain.cli.common.failed_files import raise_failures
+from facechain.cli.common.output import emit, say
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
-    from ...media.files.s3_folders import S3Path
+    from facechain.media.anonymization.anonymize_folder import AnonymizationReport, AnonymizedFile
+    from facechain.media.files.s3_folders import S3Path
 
 OPTIONS: Final = {
     "replace": "--no-replace",
@@ -25,7 +25,7 @@ OPTIONS: Final = {
 
 def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool) -> None:
     """Print the results and warnings of anonymising photographs. If any failed, raise the first one's error."""
-    from ...media.files.s3_folders import location_of
+    from facechain.media.files.s3_folders import location_of
 
     content = {
         "images": [_file_json(file) for file in report.files],
@@ -65,7 +65,7 @@ def print_report(report: AnonymizationReport, out: Path | str, *, as_json: bool)
 
 def _say_folder(report: AnonymizationReport, out: Path | S3Path) -> None:
     """Say what the whole output folder shows, including the results of other runs."""
-    from ...media.anonymization.contact_sheet import LIMITS
+    from facechain.media.anonymization.contact_sheet import LIMITS
 
     folder, failed = report.folder, {item.source for item in report.failed}
     printed = {file.result for file in report.files if not file.is_from_earlier_run}
@@ -125,7 +125,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
 
 
 def _outcome(file: AnonymizedFile, undecided: int) -> str:
-    from ...media.anonymization.cover_reasons import explain_fills
+    from facechain.media.anonymization.cover_reasons import explain_fills
 
     replaced = sum(face.is_replaced for face in file.faces)
     phrases = [f"{counted(replaced, 'face')} replaced"] if replaced else []

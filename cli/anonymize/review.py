@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.system.platforms import HAS_BUILT_IN_DESKTOP
-from ...media.system.signals import INTERRUPTS, call_on_signals
-from ..common.options import Command, file_option
-from ..common.output import say, say_left_out
-from ..common.submit_image_batch import bars
+from facechain.cli.common.options import Command, file_option
+from facechain.cli.common.output import say, say_left_out
+from facechain.cli.common.submit_image_batch import bars
+from facechain.media.system.platforms import HAS_BUILT_IN_DESKTOP
+from facechain.media.system.signals import INTERRUPTS, call_on_signals
 
 if TYPE_CHECKING:
-    from ...media.anonymization.anonymize_folder import AnonymizationReport, FolderRun
-    from ...media.anonymization.anonymize_review_and_mark import Anonymizer
-    from ...media.anonymization.review.review_folder import ReviewFolder
-    from ...media.anonymization.review_session import ReviewSession
-    from ...node.settings.data_dir import DataDir
-    from ..common.ray_options import EngineOptions
+    from facechain.cli.common.ray_options import EngineOptions
+    from facechain.media.anonymization.anonymize_folder import AnonymizationReport, FolderRun
+    from facechain.media.anonymization.anonymize_review_and_mark import Anonymizer
+    from facechain.media.anonymization.review.review_folder import ReviewFolder
+    from facechain.media.anonymization.review_session import ReviewSession
+    from facechain.node.settings.data_dir import DataDir
 
 
 def review_options(command: Command) -> Command:
@@ -65,9 +65,9 @@ def run_and_review(
 
     With `opens_page`, then serve the review page until the person has finished.
     """
-    from ...media.anonymization import ALIGNED
-    from ...media.anonymization.anonymize_folder import open_run
-    from ...media.anonymization.parallel.scheduling import Workers
+    from facechain.media.anonymization import ALIGNED
+    from facechain.media.anonymization.anonymize_folder import open_run
+    from facechain.media.anonymization.parallel.scheduling import Workers
 
     workers = Workers(count=cluster.workers, engine=cluster.engine, ray_address=cluster.ray_address)
     # The review folder caches face detections. Aligned crops have none, and may be millions of files.
@@ -92,10 +92,10 @@ def _review_folder(
     The folder is in the data directory. It is created if `is_needed` or `is_wanted` is set; otherwise only an
     existing one is returned. If it cannot be used, that is an error with `is_needed`, and gives None without.
     """
-    from ...media.anonymization.review.review_folder import ReviewFolder, review_folder_for
-    from ...media.errors import ConfigError
-    from ...media.files.s3_folders import location_of
-    from ...node.settings.data_dir import PRIVATE_MODE
+    from facechain.media.anonymization.review.review_folder import ReviewFolder, review_folder_for
+    from facechain.media.errors import ConfigError
+    from facechain.media.files.s3_folders import location_of
+    from facechain.node.settings.data_dir import PRIVATE_MODE
 
     target = location_of(out)
     folder = ReviewFolder(review_folder_for(target, data_dir.root / "reviews"), decisions)
@@ -112,7 +112,7 @@ def _review(run: FolderRun, report: AnonymizationReport) -> AnonymizationReport:
     """Serve the page for correcting anonymised photographs until the user is done. Return `report`, updated."""
     import asyncio
 
-    from ...media.anonymization.review_session import ReviewSession
+    from facechain.media.anonymization.review_session import ReviewSession
 
     for item in report.failed:
         say(f"warning: {item.source} failed: {item.error}")

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from ...consensus.base.exit_codes import ReportedError
-from ...media.anonymization.review.decisions import PhotographDecisions
-from ...media.anonymization.review_session import OutdatedViewError, ReviewSession
-from ...media.pixels.limits import ImageRejected
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.anonymization.review.decisions import PhotographDecisions
+from facechain.media.anonymization.review_session import OutdatedViewError, ReviewSession
+from facechain.media.pixels.limits import ImageRejected
 
 if TYPE_CHECKING:
     from aiohttp.typedefs import Handler

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...node.client.auditing.image.audit import Audit, audit_hash, audit_image
-from ...node.client.auditing.trust.trust_store import TrustStore, trust_store
+from facechain.node.client.auditing.image.audit import Audit, audit_hash, audit_image
+from facechain.node.client.auditing.trust.trust_store import TrustStore, trust_store
+
 from .hexadecimal import hash_or_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 
 def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: DataDir) -> Audit:
@@ -19,8 +20,8 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from ...node.client.auditing.image.image_reading import open_image
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.auditing.image.image_reading import open_image
+    from facechain.node.client.base.api_tokens import ask_node
 
     trusted, trust_store = network_and_trust_store(trust_network, data_dir)
     named = hash_or_file(subject)

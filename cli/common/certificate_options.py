@@ -14,17 +14,18 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.system.command_lines import split_words
-from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
+from facechain.media.system.command_lines import split_words
+from facechain.node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
+
 from .options import add_options, bundle_options, file_option, list_option
 
 if TYPE_CHECKING:
-    from ...media.marks.manifest_builder import Origin
-    from ...media.marks.marker import Marker, MarkOptions
-    from ...media.marks.trial_certificates import TrialChain
-    from ...media.watermark.interface import Watermarks
-    from ...node.settings.data_dir import DataDir
+    from facechain.media.marks.manifest_builder import Origin
+    from facechain.media.marks.marker import Marker, MarkOptions
+    from facechain.media.marks.trial_certificates import TrialChain
+    from facechain.media.watermark.interface import Watermarks
+    from facechain.node.settings.data_dir import DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,8 +82,8 @@ def open_marker(
     Raises:
         CertificateError: the certificate or its key cannot be used for signing.
     """
-    from ...media.marks import marker_from_certificate
-    from ...node.keys.owner_only_files import read_private_file
+    from facechain.media.marks import marker_from_certificate
+    from facechain.node.keys.owner_only_files import read_private_file
 
     chain, key_file = _files(options, data_dir)
     try:
@@ -109,7 +110,7 @@ def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
 
     Commands then sign with that certificate unless another is named.
     """
-    from ...node.keys.owner_only_files import create_private_file, make_private_directory
+    from facechain.node.keys.owner_only_files import create_private_file, make_private_directory
 
     make_private_directory(data_dir.certificate)
     for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):

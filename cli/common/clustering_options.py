@@ -12,7 +12,7 @@ from .options import add_options, bundle_options, file_option
 from .output import say_detail
 
 if TYPE_CHECKING:
-    from ...gan.clusters.clustering import ClusteringOptions
+    from facechain.gan.clusters.clustering import ClusteringOptions
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -78,9 +78,9 @@ def _clustering(
     small_clusters: str,
     cluster_backend: str,
 ) -> "ClusteringOptions":
-    from ...gan.clusters.clustering import ClusteringOptions, SmallClusters
-    from ...gan.clusters.image_features import ClusterBy, FaceFraming
-    from ...gan.clusters.kmeans import KMeansBackend
+    from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
+    from facechain.gan.clusters.image_features import ClusterBy, FaceFraming
+    from facechain.gan.clusters.kmeans import KMeansBackend
 
     return ClusteringOptions(
         clusters=clusters,
@@ -95,7 +95,7 @@ def _clustering(
 
 def fit_default_clusters(options: "ClusteringOptions", count: int) -> "ClusteringOptions":
     """Lower the number of clusters and say so, if the user gave none and the default exceeds `count` images."""
-    from ...gan.clusters.kmeans import LEAST_POINTS_PER_CLUSTER
+    from facechain.gan.clusters.kmeans import LEAST_POINTS_PER_CLUSTER
 
     source = click.get_current_context().get_parameter_source("clusters")
     if source is not ParameterSource.DEFAULT or count >= options.clusters:

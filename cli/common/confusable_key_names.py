@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...node.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
+from facechain.node.client.submitting.confusable_key_names import check_proposed_name, note_with_key_name
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 
 def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str, data_dir: DataDir) -> str:
@@ -18,7 +18,7 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
 
     The node is asked whether the name could be confused with that of another key.
     """
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     return ask_node(
         api, data_dir, lambda client: note_with_key_name(client, name, note, role=role, subject=subject)
@@ -27,6 +27,6 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
 
 def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
     """Raise CheckFailedError if the role proposal gives a key a name that resembles another key's name."""
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     ask_node(api, data_dir, lambda client: check_proposed_name(client, proposal))

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import click
 
+from facechain.cli.errors import UsageError
 from facechain.node.client.base.hash_parsing import hash_unless_file
 
-from ..errors import UsageError
 from .options import add_options, bundle_options
 
 if TYPE_CHECKING:
-    from ...media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
 
 def model_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -47,7 +47,7 @@ def _model(*, model: str | None, model_version: str | None, model_weights: str |
         if model_version is not None or model_weights is not None:
             raise UsageError("--model-version and --model-weights need the model's name: add --model NAME")
         return None
-    from ...media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
     weights = None if model_weights is None else weights_hash("--model-weights", model_weights)
     return Model(name=model, version=model_version, weights=weights)

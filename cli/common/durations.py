@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
 
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 _DURATION: Final = re.compile(r"([1-9][0-9]{0,9})([smhd])")

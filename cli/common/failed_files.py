@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from ...media.errors import ExplainedError
-from ...node.client.base.errors import ClientError
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
+from facechain.media.errors import ExplainedError
+from facechain.node.client.base.errors import ClientError
+
 from .output import say
 
 

@@ -13,9 +13,10 @@ from .options import DEFAULT_WAIT_SECONDS, Command, add_options
 from .output import say, say_detail
 
 if TYPE_CHECKING:
-    from ...node.client.base.checkpoint_status import Checkpoints, Overdue
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+
     from .submit_image_batch import SubmissionTarget
 
 FINAL_WAIT_SECONDS: Final = 1_200.0
@@ -75,9 +76,9 @@ def await_final(
     is_quiet: bool = False,
 ) -> None:
     """Wait until the batches are final. With `all_blocks`, also wait for the chain's other recent registrations."""
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.finality import wait_until_final
-    from ...node.client.witnessing.overdue import explain_overdue
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.finality import wait_until_final
+    from facechain.node.client.witnessing.overdue import explain_overdue
 
     ids = [part.id for receipt in receipts for part in receipt.parts if part.id is not None]
     if not is_quiet:

@@ -10,15 +10,16 @@ from typing import TYPE_CHECKING, Final
 import click
 from click.core import ParameterSource
 
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
+
 from .generator_options import device_option, micro_batch_option, warn_if_unfinished
 from .options import LongNameOption, add_options, bundle_options, path_option
 from .output import say, say_detail
 
 if TYPE_CHECKING:
-    from ...gan.faces.generation import AnyGenerator
-    from ...gan.faces.portrait_options import PortraitOptions
-    from ...gan.provenance_records import StageRecord
+    from facechain.gan.faces.generation import AnyGenerator
+    from facechain.gan.faces.portrait_options import PortraitOptions
+    from facechain.gan.provenance_records import StageRecord
 
 CELEBA_NOTICE: Final = (
     "the generator celeba-32 is for non-commercial research only; --generator portraits makes larger faces that "
@@ -44,7 +45,7 @@ class GeneratorChoice:
         return named_generator(self.generator, self.checkpoint)
 
     def portraits(self) -> PortraitOptions:
-        from ...gan.faces.portrait_options import PortraitOptions
+        from facechain.gan.faces.portrait_options import PortraitOptions
 
         return PortraitOptions.parse(self.restrictions, per_person=self.per_person, variety=self.variety)
 
@@ -53,10 +54,10 @@ class GeneratorChoice:
 
         `begun_with` is the SHA-256 in hex of a stopped run's generator, which goes before the default.
         """
-        from ...gan.faces.generation import portrait_options_for
-        from ...gan.faces.load_generator import open_any_generator
-        from ...gan.faces.onnx_generator import OnnxGenerator
-        from ...media.built_in_generators import CELEBA_32, built_in_generator
+        from facechain.gan.faces.generation import portrait_options_for
+        from facechain.gan.faces.load_generator import open_any_generator
+        from facechain.gan.faces.onnx_generator import OnnxGenerator
+        from facechain.media.built_in_generators import CELEBA_32, built_in_generator
 
         source, portraits = self.source, self.portraits()
         try:
@@ -75,9 +76,9 @@ class GeneratorChoice:
 
     def _open_unnamed(self, begun_with: str | None) -> tuple[AnyGenerator, tuple[StageRecord, ...]]:
         """Load the default generator, or `portraits` where the default would fail."""
-        from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
-        from ...gan.faces.portrait_options import PortraitOptions
-        from ...media.built_in_generators import CELEBA_32, PORTRAITS, built_in_generator
+        from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+        from facechain.gan.faces.portrait_options import PortraitOptions
+        from facechain.media.built_in_generators import CELEBA_32, PORTRAITS, built_in_generator
 
         if built_in_generator(begun_with) is PORTRAITS:
             say("using --generator portraits, because the stopped run began with it")
@@ -96,7 +97,7 @@ class GeneratorChoice:
 
     def micro_batch_for(self, width: int, height: int, *, quiet: bool = False) -> int:
         """Return the micro-batch for images of this size. If the user gave none, it is lowered for large ones."""
-        from ...gan.faces.generation import default_micro_batch
+        from facechain.gan.faces.generation import default_micro_batch
 
         lowered = default_micro_batch(width, height)
         if is_given("micro_batch") or lowered >= self.micro_batch:

@@ -13,10 +13,10 @@ from .output import emit, facts, plain, say, say_detail
 from .progress import progress_bar
 
 if TYPE_CHECKING:
-    from ...gan.data.datasets import FaceSet
-    from ...gan.data.identities import PeopleRule
-    from ...gan.data.ingest_statistics import IngestStatistics
-    from ...gan.model.checkpoints import LoadedGenerator
+    from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.data.identities import PeopleRule
+    from facechain.gan.data.ingest_statistics import IngestStatistics
+    from facechain.gan.model.checkpoints import LoadedGenerator
 
 DEVICES: Final = ("auto", "cpu", "cuda")
 
@@ -72,7 +72,7 @@ def batch_seed(given: str | None) -> bytes:
     """Return the 32-byte seed from which images are generated: parsed from `--seed`, or random if that was not given."""
     import secrets
 
-    from ...gan.model.latents import parse_seed
+    from facechain.gan.model.latents import parse_seed
 
     return secrets.token_bytes(32) if given is None else parse_seed(given)
 
@@ -85,8 +85,8 @@ def load_faces(
     By default, the loader guesses whether each subfolder holds the images of one person. If `people` is
     `TABLES_OR_FOLDERS`, it takes that for granted.
     """
-    from ...gan.data.datasets import open_dataset
-    from ...gan.data.identities import PeopleRule
+    from facechain.gan.data.datasets import open_dataset
+    from facechain.gan.data.identities import PeopleRule
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
         faces = open_dataset(path, resolution=resolution, progress=lambda _: advance(1))
@@ -102,7 +102,7 @@ def warn_if_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> No
     if checkpoint is None or not loaded.missing_images:
         return
     if loaded.config.privacy.active:
-        from ...gan.training.dp.secret_noise import SecretFolder
+        from facechain.gan.training.dp.secret_noise import SecretFolder
 
         if SecretFolder.of(checkpoint).read() is None:
             return  # the run cannot be resumed: its privacy budget is spent, or its folder is missing

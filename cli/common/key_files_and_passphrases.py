@@ -16,17 +16,18 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...media.system.systemd import unit_of_credential
-from ...media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
-from ...node.client.base.hash_parsing import parse_hash
-from ..errors import UsageError, changed_command
+from facechain.cli.errors import UsageError, changed_command
+from facechain.media.system.systemd import unit_of_credential
+from facechain.media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
+from facechain.node.client.base.hash_parsing import parse_hash
+
 from .hexadecimal import read_hash
 from .output import say, say_detail
 
 if TYPE_CHECKING:
-    from ...consensus.base.signing import LedgerKey
-    from ...node.keys.keystore import KeyInfo
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.keys.keystore import KeyInfo
+    from facechain.node.settings.data_dir import DataDir
 
 PASSPHRASE: Final = "FACECHAIN_PASSPHRASE"  # noqa: S105 - the name of a variable
 NEW_PASSPHRASE: Final = "FACECHAIN_NEW_PASSPHRASE"  # noqa: S105 - the name of a variable
@@ -63,7 +64,7 @@ class Passphrases:
 
     def new(self, name: str) -> bytes:
         """Return the passphrase for a new key file, as a person would type it. A prompt asks for it twice."""
-        from ...node.keys.passphrase_text import is_unicode, typed_form, without_line_end
+        from facechain.node.keys.passphrase_text import is_unicode, typed_form, without_line_end
 
         given = self._given()
         if given is None:
@@ -83,7 +84,7 @@ class Passphrases:
         return _checked(typed, str(self.source))
 
     def _given(self) -> bytes | None:
-        from ...node.keys.passphrase_text import spellings, without_line_end
+        from facechain.node.keys.passphrase_text import spellings, without_line_end
 
         if self.file is None:
             value = os.environ.get(self.variable)
@@ -120,7 +121,7 @@ def _checked(passphrase: bytes, source: str) -> bytes:
 
 def key_path(data_dir: DataDir, key: str) -> Path:
     """Return the path of a key file. `key` is a path if it has a slash or ends in .pem, otherwise a key's name."""
-    from ...node.keys.keystore import SUFFIX, Keystore
+    from facechain.node.keys.keystore import SUFFIX, Keystore
 
     if "/" in key or key.endswith(SUFFIX):
         return Path(key).expanduser()
@@ -133,8 +134,8 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
     Raises KeystoreError if the key cannot be loaded, and UnsafePermissions if other users can read its file.
     A wrong passphrase in a credential of systemd is a UsageError, after which the units do not start again.
     """
-    from ...consensus.base.signing import LedgerKey
-    from ...node.keys.keystore import KeyRefused, read_key_file
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.keys.keystore import KeyRefused, read_key_file
 
     path = _private_key_path(data_dir, key)
     if typed := passphrases.typed:
@@ -149,9 +150,9 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
 
 def _blame_passphrase_file(error: Exception, file: Path | None, key: str) -> None:
     """Raise an error that names the passphrase's file, if its content is the reason why a key did not open."""
-    from ...node.keys.keystore import KeyRefused
-    from ...node.keys.pkcs8 import WrongPassphrase
-    from ...node.settings.shipped_units import explain_passphrase
+    from facechain.node.keys.keystore import KeyRefused
+    from facechain.node.keys.pkcs8 import WrongPassphrase
+    from facechain.node.settings.shipped_units import explain_passphrase
 
     is_wrong = isinstance(error.__context__, WrongPassphrase)
     if file is None or not (is_wrong or isinstance(error, UsageError)):
@@ -170,7 +171,7 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
 
     Raises KeyRefused if the file holds another kind of key, such as a node's.
     """
-    from ...node.keys.keystore import KeyKind, KeyRefused, inspect_key_file
+    from facechain.node.keys.keystore import KeyKind, KeyRefused, inspect_key_file
 
     info = inspect_key_file(_private_key_path(data_dir, key))
     if info.kind is not KeyKind.LEDGER:
@@ -196,9 +197,9 @@ def default_key(data_dir: DataDir, *, other_way: str = "") -> str:
 
 def usual_key(data_dir: DataDir) -> str | None:
     """Return the key that the settings publish with, or else the only key, or else a test network's producer."""
-    from ...node.keys.keystore import Keystore
-    from ...node.settings.config import SettingsError, publishing_key
-    from ...node.settings.genesis_file import read_genesis
+    from facechain.node.keys.keystore import Keystore
+    from facechain.node.settings.config import SettingsError, publishing_key
+    from facechain.node.settings.genesis_file import read_genesis
 
     names = Keystore(data_dir.keys).names()
     try:
@@ -216,8 +217,8 @@ def usual_key(data_dir: DataDir) -> str | None:
 
 def public_key(data_dir: DataDir, text: str) -> bytes:
     """Return the public key for `text`: 64 hex digits, a file with a public key, or a key's name or file."""
-    from ...consensus.base.ed25519 import check_public_key
-    from ...consensus.base.errors import DecodeError
+    from facechain.consensus.base.ed25519 import check_public_key
+    from facechain.consensus.base.errors import DecodeError
 
     public = bare_public_key(data_dir, text)
     if public is None:
@@ -241,16 +242,16 @@ def _is_mostly_hex(word: str) -> bool:
 
 
 def _is_key_name(data_dir: DataDir, text: str) -> bool:
-    from ...node.keys.keystore import NAME, SUFFIX
+    from facechain.node.keys.keystore import NAME, SUFFIX
 
     return bool(NAME.fullmatch(text)) and os.access(data_dir.keys / f"{text}{SUFFIX}", os.F_OK)
 
 
 def _public_key_in(name: str) -> bytes | None:
     """Read a public key in hex, PEM or DER from the file `name`. Return None if there is no such file or key."""
-    from ...media.files.text_decoding import decode_text
-    from ...node.keys.external_signer_key import parse_public_key
-    from ...node.keys.keystore import MAX_FILE_BYTES
+    from facechain.media.files.text_decoding import decode_text
+    from facechain.node.keys.external_signer_key import parse_public_key
+    from facechain.node.keys.keystore import MAX_FILE_BYTES
 
     content = b""
     with suppress(OSError, RuntimeError):

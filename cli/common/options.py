@@ -14,8 +14,8 @@ from typing import Any, Final, TypeVar, cast
 
 import click
 
-from ...node.client.base.node_url import DEFAULT_API
-from ...node.settings.data_dir import DataDir, default_data_dir
+from facechain.node.client.base.node_url import DEFAULT_API
+from facechain.node.settings.data_dir import DataDir, default_data_dir
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
 _WRITTEN_PATHS: Final = ("--out", "--data-dir", "--dir")
@@ -154,7 +154,7 @@ def maintained_data_dir_option(command: Command) -> Command:
 def _data_dir_option(command: Command, *, switch: bool) -> Command:
     @wraps(command)
     def run(*arguments: object, data_dir: DataDir, **given: object) -> object:
-        from ...node.settings.run_as_data_dir_owner import acting_for_owner
+        from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
         with acting_for_owner(data_dir.root, switch=switch, everywhere=switch):
             return command(*arguments, data_dir=data_dir, **given)

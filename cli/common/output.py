@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ...media.system.systemd import Priority, with_priority
-from ..terminal_text import escaped, escaped_json, for_stderr, wrapped
+from facechain.cli.terminal_text import escaped, escaped_json, for_stderr, wrapped
+from facechain.media.system.systemd import Priority, with_priority
 
 if TYPE_CHECKING:
-    from ...media.files.image_finder import LeftOut
+    from facechain.media.files.image_finder import LeftOut
 
 _GAP: Final = "  "
 _PRIORITIES: Final = {"error": Priority.ERROR, "warning": Priority.WARNING}
@@ -78,7 +78,7 @@ def notes_at_end() -> Callable[[str], None]:
 
 def say_left_out(left_out: "LeftOut") -> None:
     """Report on stderr which files of a folder or archive were skipped in the search for images."""
-    from ...media.files.image_finder import join_names
+    from facechain.media.files.image_finder import join_names
 
     if left_out.others:
         say(f"{left_out.path}: left out: {join_names(left_out.others)}")

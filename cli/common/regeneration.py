@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...consensus.audit.model_terms import generation_details
-from ...media.system.install_hints import install_hint
-from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..errors import CheckFailedError, RefusedError, UsageError
+from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
+from facechain.consensus.audit.model_terms import generation_details
+from facechain.media.system.install_hints import install_hint
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
 from .generator_choice import generator_name_options, named_generator
 from .generator_options import device_option
 from .options import add_options, bundle_options
@@ -25,14 +26,14 @@ from .output import say
 from .watermark_options import trustmark_models_option
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
-    from ...consensus.image_records import Record
-    from ...gan.faces.regenerate_image import ImageRegenerator, Regeneration
-    from ...media.pixels.pixel_hashing import Pixels
-    from ...media.verdict.examine_image import AuditedImage
-    from ...node.client.auditing.image.regeneration_result import Reproduction
-    from ...node.client.auditing.image.regenerator import RegenerationPolicy
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.image_records import Record
+    from facechain.gan.faces.regenerate_image import ImageRegenerator, Regeneration
+    from facechain.media.pixels.pixel_hashing import Pixels
+    from facechain.media.verdict.examine_image import AuditedImage
+    from facechain.node.client.auditing.image.regeneration_result import Reproduction
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.node.settings.data_dir import DataDir
 
 CANNOT_REGENERATE: Final = "without it the image cannot be generated again or attested"
 
@@ -98,8 +99,8 @@ def regenerate_registered(
     Raises:
         CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
-    from ...media.portraits.recipe import CannotRegenerate, check_generated
-    from ...node.client.auditing.image.image_reading import registered_pixels
+    from facechain.media.portraits.recipe import CannotRegenerate, check_generated
+    from facechain.node.client.auditing.image.image_reading import registered_pixels
 
     try:
         check_generated(story)
@@ -113,7 +114,7 @@ def regenerate_registered(
 
 def regeneration_policy(means: RegenerationOptions, *, regenerate: bool | None) -> RegenerationPolicy:
     """Return what the client library needs to generate images again, also with the generators that only `gan` runs."""
-    from ...node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
 
     generators = _Generators(means)
     return RegenerationPolicy(
@@ -131,7 +132,7 @@ class _Generators:
 
     @cached_property
     def _regenerator(self) -> ImageRegenerator:
-        from ...gan.faces.regenerate_image import ImageRegenerator
+        from facechain.gan.faces.regenerate_image import ImageRegenerator
 
         return ImageRegenerator(
             generator=named_generator(self._means.generator, self._means.checkpoint),
@@ -142,7 +143,7 @@ class _Generators:
     def regenerate(
         self, provenance: Provenance, seed: bytes, record: Record, pixels: Pixels | None
     ) -> Regeneration:
-        from ...gan.faces.regenerate_image import OtherModelError, RegisteredImage
+        from facechain.gan.faces.regenerate_image import OtherModelError, RegisteredImage
 
         registered = RegisteredImage(
             pixel_hash=record.pixel_hash,
@@ -169,8 +170,8 @@ class _Generators:
     def compare(
         self, provenance: Provenance, seed: bytes, record: Record, image: AuditedImage | None
     ) -> Reproduction:
-        from ...node.client.auditing.image.image_reading import registered_pixels
-        from ...node.client.auditing.image.regeneration_result import Reproduction, outcome_of
+        from facechain.node.client.auditing.image.image_reading import registered_pixels
+        from facechain.node.client.auditing.image.regeneration_result import Reproduction, outcome_of
 
         pixels = registered_pixels(image, record.pixel_hash)
         found = self.regenerate(provenance, seed, record, pixels)
@@ -191,7 +192,7 @@ class _Generators:
 
 
 def _how_to_get(provenance: Provenance, model: bytes) -> str:
-    from ...media.dataset.published_model import PublishedModel
+    from facechain.media.dataset.published_model import PublishedModel
 
     if (published := PublishedModel.of(provenance)) is None:
         return f"ask its author, and pass the one with SHA-256 {model.hex()} as --generator"
@@ -248,9 +249,9 @@ def _computer(details: Mapping[str, str]) -> str:
 
 
 def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
-    from ...media.portraits.recipe import CannotRegenerate, checked_seed
-    from ...node.client.auditing.image.published_seed import published_seed
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.media.portraits.recipe import CannotRegenerate, checked_seed
+    from facechain.node.client.auditing.image.published_seed import published_seed
+    from facechain.node.client.base.api_tokens import ask_node
 
     seed = _parsed_seed(given)
     if seed is None and provenance.header.public:
@@ -264,6 +265,6 @@ def _seed(provenance: Provenance, given: str | None, *, api: str, data_dir: Data
 def _parsed_seed(text: str | None) -> bytes | None:
     if text is None:
         return None
-    from ...gan.model.latents import parse_seed
+    from facechain.gan.model.latents import parse_seed
 
     return parse_seed(text)

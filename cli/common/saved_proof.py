@@ -10,9 +10,9 @@ from .trusted_network import node_client
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
-    from ...node.client.auditing.image.audit import Audit
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.settings.data_dir import DataDir
 
 
 def write_proof(
@@ -24,8 +24,8 @@ def write_proof(
     data_dir: DataDir,
 ) -> None:
     """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
-    from ...media.files.synced import sync_output
-    from ...node.client.auditing.image.proof_files import NoProof
+    from facechain.media.files.synced import sync_output
+    from facechain.node.client.auditing.image.proof_files import NoProof
 
     try:
         with node_client(api, data_dir, trust_network) as node:

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from ..errors import ExitCode
+from facechain.cli.errors import ExitCode
+
 from .output import say
 
 REPEAT_SECONDS: Final = 0.1

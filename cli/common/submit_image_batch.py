@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..errors import CommandError, UsageError
+from facechain.cli.errors import CommandError, UsageError
+
 from .key_files_and_passphrases import Passphrases, ledger_key_info, open_key
 from .options import bundle_options
 from .output import say, say_left_out
@@ -15,13 +16,13 @@ from .progress import Progress
 from .progress import bars as bars  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
-    from ...consensus.base.signing import LedgerKey
-    from ...media.marks.generator_model import Model
-    from ...node.client.batch.batch_reader import BatchFolder
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.planning import DraftOptions
-    from ...node.client.submitting.submitter import DeliveryOptions
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.planning import DraftOptions
+    from facechain.node.client.submitting.submitter import DeliveryOptions
+    from facechain.node.settings.data_dir import DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +78,7 @@ def submit_batch_folder(
         CommandError: the submission failed. The batch stays in the outbox, the local folder of signed
             batches.
     """
-    from ...media.dataset.published_model import RISKS, PublishedModel
+    from facechain.media.dataset.published_model import RISKS, PublishedModel
 
     options: DraftOptions = {"wait": wait, "private": private, "encrypt": encrypt, "unpublished": unpublished}
     options |= {"upload": with_objects, "model": model, "title": title, "terms": terms, "replaces": replaces}
@@ -97,10 +98,10 @@ def submit_batch_folder(
 def _submit(
     folder: BatchFolder, key: str, target: SubmissionTarget, delivery: DeliveryOptions, options: DraftOptions
 ) -> SubmissionReceipt:
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.submitter import submit_batch
-    from ...node.settings.data_dir import known_network
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.submitter import submit_batch
+    from facechain.node.settings.data_dir import known_network
 
     opened, outbox = open_author(target, key) if options["encrypt"] else None, Outbox.of(target.data_dir)
     author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
@@ -116,9 +117,9 @@ def _submit(
 
 def read_predecessor(text: str | None, target: SubmissionTarget) -> bytes | None:
     """Return the id that --replaces names. If the node answers, a wrong one is refused before any other work."""
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.predecessor import replaced_id
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.predecessor import replaced_id
 
     if text is None:
         return None
@@ -136,8 +137,8 @@ def read_folder(
     attach: Sequence[str] = (),
 ) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
-    from ...media.files.image_finder import LeftOut
-    from ...node.client.submitting.planning import load_batch
+    from facechain.media.files.image_finder import LeftOut
+    from facechain.node.client.submitting.planning import load_batch
 
     folder = load_batch(
         path, progress, skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach
@@ -189,7 +190,7 @@ class SubmissionReporter:
             say(f"warning: {warning}")
 
     def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
-        from ...node.client.submitting.delivery import add_resume_advice
+        from facechain.node.client.submitting.delivery import add_resume_advice
 
         add_resume_advice(error)
         if receipt is not None:
@@ -208,7 +209,7 @@ class SubmissionReporter:
         self._on_receipt(receipt)
         upload = receipt.upload
         if upload.failed:
-            from ...node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
+            from facechain.node.client.submitting.file_upload import SUBMIT_LIST_AGAIN
 
             has_advice = SUBMIT_LIST_AGAIN in (upload.skipped or "")
             retry = "" if has_advice else ". To try again, run `facechain submit --resume`"

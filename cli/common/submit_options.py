@@ -2,7 +2,7 @@
 
 import click
 
-from ...media.dataset.title import TITLE_CHARACTERS_MAX, checked_title
+from facechain.media.dataset.title import TITLE_CHARACTERS_MAX, checked_title
 
 
 def _title(_context: click.Context, _option: click.Parameter, text: str | None) -> str | None:

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from facechain.cli.errors import CommandError
+from facechain.media.dataset.link import is_web_address
 from facechain.node.client.base.hash_parsing import hash_unless_file
+from facechain.node.client.submitting.statement_signing import Author
+from facechain.node.settings.data_dir import known_network
 
-from ...media.dataset.link import is_web_address
-from ...node.client.submitting.statement_signing import Author
-from ...node.settings.data_dir import known_network
-from ..errors import CommandError
 from .hexadecimal import batch_id_of
 from .key_files_and_passphrases import Passphrases, open_key
 from .options import bundle_options, signing_options
@@ -22,14 +22,14 @@ from .output import emit, facts, say
 from .progress import bars
 
 if TYPE_CHECKING:
-    from ...consensus.base.signing import LedgerKey
-    from ...consensus.enums_and_permissions import Kind
-    from ...consensus.payloads import AnyPayload
-    from ...node.client.base.admin_approval_counts import Approvals
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.base.responses import StatementStatus
-    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import AnyPayload
+    from facechain.node.client.base.admin_approval_counts import Approvals
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.settings.data_dir import DataDir
 
 T = TypeVar("T")
 
@@ -58,7 +58,7 @@ class Signing:
 
     def ask(self, action: Callable[[NodeApi], Awaitable[T]]) -> T:
         """Run `action` with a client of the node that `--api` names, and return its result."""
-        from ...node.client.base.api_tokens import ask_node
+        from facechain.node.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, action)
 
@@ -89,7 +89,7 @@ class Signing:
 
 
 def _author(key: LedgerKey, data_dir: DataDir) -> Author:
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.outbox import Outbox
 
     return Author(key=key, network_id=known_network(data_dir), outbox=Outbox.of(data_dir).root)
 
@@ -108,7 +108,7 @@ force_option = click.option(
 
 def read_target(text: str) -> WithdrawalTarget:
     """Parse the argument that says what to withdraw or erase: a statement's id, an image's hash or an image's path."""
-    from ...node.client.auditing.image import bulk_inputs
+    from facechain.node.client.auditing.image import bulk_inputs
 
     return bulk_inputs.read_target(hash_unless_file(text) or Path(text))
 
@@ -148,7 +148,7 @@ def report_receipt(
     If it is an administrator's proposal or vote, also print how many of the required approvals the decision
     has.
     """
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     try:
         approvals = ask_node(api, data_dir, ask_approvals)
@@ -180,8 +180,8 @@ def submit_statement_and_report(
     `what` is the label that is printed before the id. `key` is the signing key's name or path. If that key is
     already decrypted, pass it as `author`.
     """
-    from ...node.client.base.admin_approval_counts import approvals_of
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.admin_approval_counts import approvals_of
+    from facechain.node.client.base.api_tokens import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)
     signer = _author(opened, data_dir)

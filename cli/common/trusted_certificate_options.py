@@ -20,8 +20,8 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
 
     @wraps(command)
     def run(*, trust: tuple[Path, ...], tsa_trust: tuple[Path, ...], **given: Any) -> object:
-        from ...media.marks.facts.trust_lists import load_trust_lists
-        from ...node.settings.config import trust_list_files
+        from facechain.media.marks.facts.trust_lists import load_trust_lists
+        from facechain.node.settings.config import trust_list_files
 
         signers, time_stamps = trust_list_files(given["data_dir"], os.environ)
         return command(**given, trust_lists=load_trust_lists(trust or signers, tsa_trust or time_stamps))

@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
-from ..help_pages import SectionedCommand
+from facechain.cli.help_pages import SectionedCommand
+
 from .options import bundle_options, folder_option
 
 if TYPE_CHECKING:
-    from ...media.watermark.interface import Watermarks
+    from facechain.media.watermark.interface import Watermarks
 
 OPTION: Final = "--watermark"
 OWN: Final = "facechain"
@@ -77,8 +78,8 @@ class WatermarkChoice:
 
     def open(self) -> Watermarks | None:
         """Return the chosen watermark implementation, or None if no watermark was requested."""
-        from ...media.watermark.interface import BuiltInWatermarks
-        from ...media.watermark.trustmark import open_trustmarks
+        from facechain.media.watermark.interface import BuiltInWatermarks
+        from facechain.media.watermark.trustmark import open_trustmarks
 
         if self.watermark == TRUSTMARK:
             return open_trustmarks(self.trustmark_models)

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..common.options import examples, file_option
-from ..errors import CheckFailedError
-from ..testnet.process import interrupt_on_termination, uninterrupted
+from facechain.cli.common.options import examples, file_option
+from facechain.cli.errors import CheckFailedError
+from facechain.cli.testnet.process import interrupt_on_termination, uninterrupted
 
 if TYPE_CHECKING:
     from .steps import Demonstration

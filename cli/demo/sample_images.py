@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ...node.client.base.low_level_client import NodeApi
-from ...node.client.base.responses import Fields
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.responses import Fields
 
 if TYPE_CHECKING:
     from PIL.Image import Image
 
-    from ...consensus.image_records import Record
+    from facechain.consensus.image_records import Record
 
 SHEET_COLUMNS: Final = 15
 IMAGES_FOLDER: Final = "images"
@@ -47,8 +47,8 @@ class ChainClient(NodeApi):
 
     async def registered(self, pixel_hash: bytes) -> DemoBatch:
         """Return the batch that registers the image with this pixel hash. Raises NotFoundError if there is none."""
-        from ...consensus.payloads import ImageBatch
-        from ...consensus.statement import Statement
+        from facechain.consensus.payloads import ImageBatch
+        from facechain.consensus.statement import Statement
 
         answer = Fields.of("image", await self.get(f"/v1/images/{pixel_hash.hex()}"))
         claim = answer.objects("claims")[0]
@@ -63,7 +63,7 @@ class ChainClient(NodeApi):
 
 def files_by_pixel_hash(batch: Path) -> dict[bytes, Path]:
     """Decode each image of a batch folder, and map its pixel hash to its path, in order of file name."""
-    from ...media.pixels.pixel_hashing import decode_image, pixel_hash
+    from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 
     files = sorted((batch / IMAGES_FOLDER).iterdir())
     return {pixel_hash(decode_image(path.read_bytes())): path for path in files}
@@ -104,7 +104,7 @@ def write_sheet(target: Path, registered: DemoBatch, files: Mapping[bytes, Path]
     import numpy as np
     from PIL import Image
 
-    from ...gan.faces.contact_sheets import RegisteredFace, contact_sheet
+    from facechain.gan.faces.contact_sheets import RegisteredFace, contact_sheet
 
     faces = []
     for record in registered.one_of_each_cluster():

@@ -15,14 +15,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.dataset.registration_file import read_registration
-from ..common.output import say
-from ..errors import CheckFailedError, ExitCode, NotFoundError
-from ..testnet.control_nodes import TrialNetwork, have_one_tip
-from ..testnet.create import PRODUCER
-from ..testnet.node_status import NodeSnapshot
-from ..testnet.process import clean_environment, facechain_command
-from ..testnet.state_file import NodeRecord
+from facechain.cli.common.output import say
+from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
+from facechain.cli.testnet.control_nodes import TrialNetwork, have_one_tip
+from facechain.cli.testnet.create import PRODUCER
+from facechain.cli.testnet.node_status import NodeSnapshot
+from facechain.cli.testnet.process import clean_environment, facechain_command
+from facechain.cli.testnet.state_file import NodeRecord
+from facechain.media.dataset.registration_file import read_registration
+
 from .sample_images import (
     ChainClient,
     DemoBatch,

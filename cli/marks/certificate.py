@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.marker_from_certificate import read_pem
-from ...node.settings.data_dir import CHAIN_FILE, ROOT_FILE
-from ..common.certificate_options import write_trial_certificate
-from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit, facts, say
+from facechain.cli.common.certificate_options import write_trial_certificate
+from facechain.cli.common.options import data_dir_option, examples, json_option
+from facechain.cli.common.output import emit, facts, say
+from facechain.media.marks.marker_from_certificate import read_pem
+from facechain.node.settings.data_dir import CHAIN_FILE, ROOT_FILE
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.group()
@@ -38,7 +38,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     will report them as valid, but their signer as unknown. For real use, get a certificate from an authority
     on the C2PA trust list.
     """
-    from ...media.marks.trial_certificates import make_trial_chain
+    from facechain.media.marks.trial_certificates import make_trial_chain
 
     folder = data_dir.certificate
     if (folder / CHAIN_FILE).exists():
@@ -61,7 +61,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
 @json_option
 def check(*, file: Path, as_json: bool) -> None:
     """Check whether the certificates in FILE can sign manifests, and list what is missing."""
-    from ...media.marks.certificates import name_of, read_certificates
+    from facechain.media.marks.certificates import name_of, read_certificates
 
     certificates = read_certificates(read_pem(file), str(file))
     content = {

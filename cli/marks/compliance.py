@@ -7,10 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.watermark.trustmark_reader import TrustMarkReader
-from ...node.client.compliance import SAMPLE_IMAGES
-from ..common.hexadecimal import batch_id_of, read_hash
-from ..common.options import (
+from facechain.cli.common.hexadecimal import batch_id_of, read_hash
+from facechain.cli.common.options import (
     api_option,
     data_dir_option,
     examples,
@@ -18,16 +16,18 @@ from ..common.options import (
     path_option,
     trust_network_option,
 )
-from ..common.output import emit, notes_at_end
-from ..common.trusted_certificate_options import trust_lists_option
-from ..common.trusted_network import node_client
-from ..common.watermark_options import trustmark_models_option
-from ..errors import ExitCode
-from ..output_formatting.compliance import compliance_lines
+from facechain.cli.common.output import emit, notes_at_end
+from facechain.cli.common.trusted_certificate_options import trust_lists_option
+from facechain.cli.common.trusted_network import node_client
+from facechain.cli.common.watermark_options import trustmark_models_option
+from facechain.cli.errors import ExitCode
+from facechain.cli.output_formatting.compliance import compliance_lines
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+from facechain.node.client.compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust_lists import TrustLists
-    from ...node.settings.data_dir import DataDir
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(

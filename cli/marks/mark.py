@@ -8,25 +8,25 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.watermark.strength import WatermarkStrength
-from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.declared_model_options import model_options, weights_hash
-from ..common.failed_files import raise_failures, with_file_name
-from ..common.key_files_and_passphrases import public_key
-from ..common.options import api_option, data_dir_option, examples, folder_option, json_option
-from ..common.output import emit, say, say_left_out
-from ..common.progress import bars
-from ..common.trusted_network import trusted_network
-from ..common.watermark_options import OWN, WatermarkCommand, watermark_options
-from ..help_pages import USUAL
+from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.declared_model_options import model_options, weights_hash
+from facechain.cli.common.failed_files import raise_failures, with_file_name
+from facechain.cli.common.key_files_and_passphrases import public_key
+from facechain.cli.common.options import api_option, data_dir_option, examples, folder_option, json_option
+from facechain.cli.common.output import emit, say, say_left_out
+from facechain.cli.common.progress import bars
+from facechain.cli.common.trusted_network import trusted_network
+from facechain.cli.common.watermark_options import OWN, WatermarkCommand, watermark_options
+from facechain.cli.help_pages import USUAL
+from facechain.media.watermark.strength import WatermarkStrength
 
 if TYPE_CHECKING:
-    from ...media.marks.generator_model import Model
-    from ...media.marks.mark_folder import MarkReport
-    from ...media.marks.marker import MarkOptions
-    from ...node.settings.data_dir import DataDir
-    from ..common.certificate_options import MarkSigner
-    from ..common.watermark_options import WatermarkChoice
+    from facechain.cli.common.certificate_options import MarkSigner
+    from facechain.cli.common.watermark_options import WatermarkChoice
+    from facechain.media.marks.generator_model import Model
+    from facechain.media.marks.mark_folder import MarkReport
+    from facechain.media.marks.marker import MarkOptions
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -137,10 +137,10 @@ def mark(
     In an edit of one of your own images, --watermark replaces the old watermark. If the data directory does
     not know that watermark, the node at --api is asked whether it is --author's.
     """
-    from ...media.marks.manifest_builder import Origin
-    from ...media.marks.mark_folder import mark_files
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.marking.recognize_own_images import recording_watermarks
+    from facechain.media.marks.manifest_builder import Origin
+    from facechain.media.marks.mark_folder import mark_files
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.marking.recognize_own_images import recording_watermarks
 
     options = _options(
         watermark,
@@ -177,8 +177,8 @@ def _options(
     choice: WatermarkChoice, strength: str | None, source_type: str | None, **flags: bool
 ) -> MarkOptions:
     """Return the marker's options, after checking that they suit the chosen kind of watermark."""
-    from ...media.marks.marker import MarkOptions
-    from ...media.marks.source_type_writer import SourceType
+    from facechain.media.marks.marker import MarkOptions
+    from facechain.media.marks.source_type_writer import SourceType
 
     options = MarkOptions(
         source_type=None if source_type is None else SourceType(source_type),

@@ -8,18 +8,19 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit_report, notes_at_end
-from ..common.trusted_certificate_options import trust_lists_option
-from ..common.watermark_options import trustmark_models_option
-from ..errors import ExitCode, NotFoundError
-from ..output_formatting.marks import marks_lines
+from facechain.cli.common.options import data_dir_option, examples, json_option
+from facechain.cli.common.output import emit_report, notes_at_end
+from facechain.cli.common.trusted_certificate_options import trust_lists_option
+from facechain.cli.common.watermark_options import trustmark_models_option
+from facechain.cli.errors import ExitCode, NotFoundError
+from facechain.cli.output_formatting.marks import marks_lines
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
 from .read_marks_in_folder import ReadResult, read_many
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust_lists import TrustLists
-    from ...node.settings.data_dir import DataDir
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -49,8 +50,8 @@ def read(
 
     Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
     """
-    from ...media.files.file_sources import read_path
-    from ...media.files.image_finder import is_folder_or_archive
+    from facechain.media.files.file_sources import read_path
+    from facechain.media.files.image_finder import is_folder_or_archive
 
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, notes_at_end()))
     if is_folder_or_archive(image):
@@ -69,7 +70,7 @@ def read(
 
 
 def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> ReadResult:
-    from ...media.marks.mark_summary import read_marks, read_watermarks
+    from facechain.media.marks.mark_summary import read_marks, read_watermarks
 
     metadata = read_marks(data, trust=trust)
     marks = metadata or {"manifest": None, "source_field": None, "labels": [], "manifests": {}}

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.errors import ExplainedError
-from ..common.output import say, say_left_out, show
-from ..errors import ExitCode
+from facechain.cli.common.output import say, say_left_out, show
+from facechain.cli.errors import ExitCode
+from facechain.media.errors import ExplainedError
 
 RESULTS: Final = {
     ExitCode.OK: "marked",
@@ -34,8 +34,8 @@ def read_many(path: Path, answer: Callable[[bytes], ReadResult], *, as_json: boo
 
     `answer` computes the result for one image file's bytes. This function prints the results.
     """
-    from ...media.files.image_finder import each_image
-    from ..output_formatting.bulk_audit_lines import ResultRow, summary
+    from facechain.cli.output_formatting.bulk_audit_lines import ResultRow, summary
+    from facechain.media.files.image_finder import each_image
 
     rows = []
     for image in each_image([path], on_left_out=say_left_out):

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.key_files_and_passphrases import Passphrases, open_key
-from ..common.options import data_dir_option, examples, json_option, passphrase_file_option
-from ..common.output import columns, emit, say
-from ..errors import NotFoundError, RefusedError, UsageError
+from facechain.cli.common.key_files_and_passphrases import Passphrases, open_key
+from facechain.cli.common.options import data_dir_option, examples, json_option, passphrase_file_option
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from ...node.api.auth.named_tokens import Tokens
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.api.auth.named_tokens import Tokens
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.group()
@@ -52,7 +52,7 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
 
     Only its hash is stored, so it cannot be shown again. A running node accepts it at once.
     """
-    from ...node.api.auth.named_tokens import Scope
+    from facechain.node.api.auth.named_tokens import Scope
 
     if key is not None and scope != Scope.SUBMIT:
         raise UsageError(f"--key works only with --scope submit, not with --scope {scope}")
@@ -102,8 +102,8 @@ def _tokens(data_dir: DataDir) -> Iterator[Tokens]:
 
     If root runs the command, it acts as the directory's owner inside the `with` block.
     """
-    from ...node.api.auth.named_tokens import Tokens
-    from ...node.settings.run_as_data_dir_owner import acting_for_owner
+    from facechain.node.api.auth.named_tokens import Tokens
+    from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
     with acting_for_owner(data_dir.root, switch=True):
         yield Tokens(data_dir.tokens)

@@ -11,15 +11,21 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import examples, file_option, folder_option, json_option, maintained_data_dir_option
-from ..common.output import columns, emit, facts, say
-from ..common.progress import bars
-from ..errors import UsageError
+from facechain.cli.common.options import (
+    examples,
+    file_option,
+    folder_option,
+    json_option,
+    maintained_data_dir_option,
+)
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.progress import bars
+from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from ...node.maintenance.backups.backup import Backup
-    from ...node.maintenance.verify_report import Check, VerifyReport
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.maintenance.backups.backup import Backup
+    from facechain.node.maintenance.verify_report import Check, VerifyReport
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.group()
@@ -45,11 +51,11 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
 
     A node's damaged image files are set aside, and its next start fetches good copies.
     """
-    from ...node.maintenance.errors import StoreDamage
-    from ...node.maintenance.verify import Level, verify_data_dir
-    from ...node.maintenance.verify_images import ImageDamage
-    from ...node.store.backup_marker import BackupUnusable
-    from ...node.store.errors import StoreCorrupt
+    from facechain.node.maintenance.errors import StoreDamage
+    from facechain.node.maintenance.verify import Level, verify_data_dir
+    from facechain.node.maintenance.verify_images import ImageDamage
+    from facechain.node.store.backup_marker import BackupUnusable
+    from facechain.node.store.errors import StoreCorrupt
 
     try:
         with bars() as progress:
@@ -110,8 +116,8 @@ def _verified_lines(report: VerifyReport) -> list[str]:
 @json_option
 def stats(*, data_dir: DataDir, as_json: bool) -> None:
     """Count rows and bytes by table, also while a node runs."""
-    from ...node.maintenance.stats import read_stats
-    from ...node.maintenance.unique_reader_pid import take_free_id
+    from facechain.node.maintenance.stats import read_stats
+    from facechain.node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     store_stats = read_stats(data_dir.store)
@@ -154,8 +160,8 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
     unfinished backup is recognised and replaced.
     """
-    from ...node.maintenance.backups.backup import back_up
-    from ...node.maintenance.unique_reader_pid import take_free_id
+    from facechain.node.maintenance.backups.backup import back_up
+    from facechain.node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     with bars() as progress:
@@ -230,9 +236,9 @@ def restore(
     """
     import dataclasses
 
-    from ...node.client.witnessing.lost_votes import review_restore
-    from ...node.maintenance.backups.restore import restore as put_back
-    from ...node.maintenance.stored_chain import stored_chain
+    from facechain.node.client.witnessing.lost_votes import review_restore
+    from facechain.node.maintenance.backups.restore import restore as put_back
+    from facechain.node.maintenance.stored_chain import stored_chain
 
     with bars() as progress:
         done = put_back(
@@ -278,8 +284,8 @@ def rollback(
     roles, approvals and upgrade requests) are then dropped, so that the next block does not repeat them.
     Peers that have the refused block are not banned, and switch to this node's chain when it has more work.
     """
-    from ...node.maintenance.rollback import roll_back
-    from ..common.hexadecimal import read_hash
+    from facechain.cli.common.hexadecimal import read_hash
+    from facechain.node.maintenance.rollback import roll_back
 
     ids = [read_hash("--drop", text) for text in drop]
     with bars() as progress:
@@ -319,7 +325,7 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
     If the command is interrupted, the store stays as it was. If the store has blocks of a protocol version that
     this release does not know, the command changes nothing and exits with 6.
     """
-    from ...node.maintenance.reindex import reindex as rebuild
+    from facechain.node.maintenance.reindex import reindex as rebuild
 
     with bars() as progress:
         done = rebuild(data_dir.store, progress)
@@ -347,8 +353,8 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None
     Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
     proofs from them, or switch to a branch that would replace them.
     """
-    from ...node.maintenance.prune import prune as drop
-    from ...node.settings.config import NodeConfig
+    from facechain.node.maintenance.prune import prune as drop
+    from facechain.node.settings.config import NodeConfig
 
     if keep < NodeConfig().max_reorg:
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
@@ -372,8 +378,8 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 
     The file contains the headers, the state and the block bodies up to the tip.
     """
-    from ...node.maintenance.snapshot import export_snapshot
-    from ...node.maintenance.unique_reader_pid import take_free_id
+    from facechain.node.maintenance.snapshot import export_snapshot
+    from facechain.node.maintenance.unique_reader_pid import take_free_id
 
     take_free_id(data_dir.store)
     with bars() as progress:
@@ -410,8 +416,8 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
     The snapshot must end at the block whose hash you give with --expect. Its proof of work, block signatures
     and state are checked.
     """
-    from ...node.maintenance.snapshot import import_snapshot
-    from ...node.settings.genesis_file import read_genesis
+    from facechain.node.maintenance.snapshot import import_snapshot
+    from facechain.node.settings.genesis_file import read_genesis
 
     data_dir.create()
     network = read_genesis(data_dir.genesis_file).network_id if data_dir.genesis_file.exists() else None
@@ -430,7 +436,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
 
 
 def _hash(text: str) -> bytes:
-    from ...node.client.base.hash_parsing import parse_hash
+    from facechain.node.client.base.hash_parsing import parse_hash
 
     value = parse_hash(text)
     if value is None:

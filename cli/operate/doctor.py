@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..common.options import examples, is_typed, json_option, node_settings_options
-from ..common.output import columns, emit
-from ..errors import CommandError, ExitCode, NotFoundError
+from facechain.cli.common.options import examples, is_typed, json_option, node_settings_options
+from facechain.cli.common.output import columns, emit
+from facechain.cli.errors import CommandError, ExitCode, NotFoundError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.maintenance.doctor_checks import DoctorFinding
-    from ...node.settings.config import NodeConfig
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.maintenance.doctor_checks import DoctorFinding
+    from facechain.node.settings.config import NodeConfig
+    from facechain.node.settings.data_dir import DataDir
 
 _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
 """Maps a wildcard listening address to the loopback address at which the node can be reached."""
@@ -35,10 +35,10 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     The command says how to fix each. It reads the same settings as `node start`. If the node is running, the command also queries its
     API. Without a node, it checks only the installation and your own files. It changes nothing, and exits with 2 if there is a problem.
     """
-    from ...node.maintenance.doctor_checks import CheckSeverity, examine_user_files
-    from ...node.maintenance.doctor_installation import examine_installation, expects_node
-    from ...node.settings.config import load_config
-    from ...node.settings.run_as_data_dir_owner import acting_for_owner
+    from facechain.node.maintenance.doctor_checks import CheckSeverity, examine_user_files
+    from facechain.node.maintenance.doctor_installation import examine_installation, expects_node
+    from facechain.node.settings.config import load_config
+    from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
     settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
     with acting_for_owner(settings.data_dir):
@@ -57,15 +57,15 @@ def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
 def _examine(settings: NodeConfig) -> list[DoctorFinding]:
     import time
 
-    from ...node.maintenance.doctor_checks import (
+    from facechain.node.maintenance.doctor_checks import (
         examine_files,
         examine_onnx_runtime,
         examine_opencv,
         examine_owner,
         examine_start,
     )
-    from ...node.maintenance.doctor_image_checks import examine_image_files
-    from ...node.maintenance.find_and_stop_node import process_using_store
+    from facechain.node.maintenance.doctor_image_checks import examine_image_files
+    from facechain.node.maintenance.find_and_stop_node import process_using_store
 
     try:
         findings = [*examine_opencv(), *examine_onnx_runtime(), *examine_files(settings)]
@@ -84,13 +84,13 @@ def _examine(settings: NodeConfig) -> list[DoctorFinding]:
 
 def _examine_stored_votes(layout: DataDir) -> list[DoctorFinding]:
     """Compare the recorded votes with the chain of a node that is not running, and check its quorum."""
-    from ...consensus.base.errors import ConsensusError
-    from ...node.client.witnessing.lost_votes import stored_refusals
-    from ...node.maintenance.doctor_checks import warning
-    from ...node.maintenance.errors import MaintenanceRefused
-    from ...node.maintenance.stored_chain import stored_chain
-    from ...node.settings.quorum_advice import minority_warning
-    from ...node.store.errors import StoreError
+    from facechain.consensus.base.errors import ConsensusError
+    from facechain.node.client.witnessing.lost_votes import stored_refusals
+    from facechain.node.maintenance.doctor_checks import warning
+    from facechain.node.maintenance.errors import MaintenanceRefused
+    from facechain.node.maintenance.stored_chain import stored_chain
+    from facechain.node.settings.quorum_advice import minority_warning
+    from facechain.node.store.errors import StoreError
 
     with (
         suppress(MaintenanceRefused, ConsensusError, StoreError, OSError),
@@ -107,19 +107,20 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
 
     `user` describes the process that has the store open.
     """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.maintenance.doctor_checks import (
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.maintenance.doctor_checks import (
         examine_checkpoint,
         examine_peers,
         examine_uploads,
         good,
         problem,
     )
-    from ...node.maintenance.doctor_peer_versions import examine_peer_versions
-    from ...node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
-    from ...node.maintenance.doctor_status_checks import examine_status
-    from ...node.maintenance.find_and_stop_node import api_address
-    from ...node.mining.single_server import is_single_server
+    from facechain.node.maintenance.doctor_peer_versions import examine_peer_versions
+    from facechain.node.maintenance.doctor_quorum_checks import examine_decisions, examine_splits
+    from facechain.node.maintenance.doctor_status_checks import examine_status
+    from facechain.node.maintenance.find_and_stop_node import api_address
+    from facechain.node.mining.single_server import is_single_server
+
     from .node_status_and_stop import status_problems
 
     async def ask(client: NodeApi) -> list[dict[str, Any]]:
@@ -162,18 +163,18 @@ def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[DoctorFin
 
 
 def _examine_batch_folders(layout: DataDir) -> list[DoctorFinding]:
-    from ...node.client.submitting.folder_draft import describe_damaged_folders
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.maintenance.doctor_checks import warning
+    from facechain.node.client.submitting.folder_draft import describe_damaged_folders
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.maintenance.doctor_checks import warning
 
     damaged = describe_damaged_folders(Outbox.of(layout))
     return [] if damaged is None else [warning("batch folders", *damaged)]
 
 
 async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
-    from ...node.client.submitting.lost_batches import describe_lost
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.maintenance.doctor_checks import warning
+    from facechain.node.client.submitting.lost_batches import describe_lost
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.maintenance.doctor_checks import warning
 
     try:
         lost = await describe_lost(client, Outbox.of(layout))
@@ -188,9 +189,9 @@ async def _examine_outbox(client: NodeApi, layout: DataDir) -> list[DoctorFindin
 
 async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFinding]:
     """Check that no registration is overdue, and that no witness of this data directory refuses to vote."""
-    from ...node.client.witnessing.lost_votes import find_refusals
-    from ...node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
-    from ...node.maintenance.doctor_checks import good, warning
+    from facechain.node.client.witnessing.lost_votes import find_refusals
+    from facechain.node.client.witnessing.overdue import FIRST_VOTE_ADVICE, explain_overdue
+    from facechain.node.maintenance.doctor_checks import good, warning
 
     status, checkpoints = await client.status(), await client.checkpoints()
     if checkpoints.overdue is not None:
@@ -208,9 +209,9 @@ async def _examine_finality(client: NodeApi, layout: DataDir) -> list[DoctorFind
 
 
 async def _examine_proofs_and_protocol(client: NodeApi) -> list[DoctorFinding]:
-    from ...node.client.administering.proof_reach import check_proof_reach
-    from ...node.maintenance.doctor_checks import good, warning
-    from ...node.maintenance.doctor_quorum_checks import examine_protocol
+    from facechain.node.client.administering.proof_reach import check_proof_reach
+    from facechain.node.maintenance.doctor_checks import good, warning
+    from facechain.node.maintenance.doctor_quorum_checks import examine_protocol
 
     upgrades, reach = await client.upgrades(), await check_proof_reach(client, await client.checkpoints())
     protocol = examine_protocol(upgrades.block_version, upgrades.scheduled)

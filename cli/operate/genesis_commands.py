@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.key_files_and_passphrases import Passphrases, bare_public_key, open_key, public_key
-from ..common.options import (
+from facechain.cli.common.key_files_and_passphrases import Passphrases, bare_public_key, open_key, public_key
+from facechain.cli.common.options import (
     LongNameOption,
     data_dir_option,
     examples,
@@ -23,16 +23,17 @@ from ..common.options import (
     key_option,
     passphrase_file_option,
 )
-from ..common.output import emit, facts, say
-from ..errors import CheckFailedError, RefusedError, UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .network_upgrade import upgrade
 from .single_server import init_single_server
 
 if TYPE_CHECKING:
-    from ...consensus.params import Genesis, Params
-    from ...node.settings.data_dir import DataDir
-    from ...node.settings.genesis_file import GenesisDocument
+    from facechain.consensus.params import Genesis, Params
+    from facechain.node.settings.data_dir import DataDir
+    from facechain.node.settings.genesis_file import GenesisDocument
 
 GENESIS_ARGUMENT = click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 
@@ -197,7 +198,7 @@ def init(
     The key of --reserve-producer can restart the chain when no other producer is left. Keep it and its
     passphrase offline.
     """
-    from ...node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
+    from facechain.node.settings.network_presets import DEFAULT_VERSION, RECOMMENDED_VERSION
 
     version = protocol or (RECOMMENDED_VERSION if single_server else DEFAULT_VERSION)
     draft = partial(
@@ -237,8 +238,8 @@ def _draft(
     options: _GenesisOptions, data_dir: DataDir, admins: Sequence[str], producers: Sequence[str]
 ) -> GenesisDocument:
     """Return the unsigned genesis of a network with these administrators and producers."""
-    from ...consensus.base.errors import DecodeError
-    from ...node.settings.genesis_file import draft_genesis
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.node.settings.genesis_file import draft_genesis
 
     reserve, version = [options.reserve] if options.reserve else [], options.version
     try:
@@ -276,7 +277,7 @@ def _sign_and_write(
     passphrase_file: Path | None,
 ) -> GenesisDocument:
     """Sign a new genesis with each of `admins` that names a local key file, write it to `out`, and return it."""
-    from ...node.settings.genesis_file import write_document
+    from facechain.node.settings.genesis_file import write_document
 
     for local in admins:
         if bare_public_key(data_dir, local) is None:
@@ -302,7 +303,7 @@ def sign(file: Path, *, key: str, passphrase_file: Path | None, data_dir: DataDi
 
     Before you sign, compare the output of `facechain network show` with what was agreed.
     """
-    from ...node.settings.genesis_file import read_document, write_document
+    from facechain.node.settings.genesis_file import read_document, write_document
 
     document = read_document(file)
     signer = open_key(data_dir, key, Passphrases(file=passphrase_file))
@@ -328,7 +329,7 @@ def show(file: Path, *, as_json: bool) -> None:
 
     The exit code is 2 if a signature is missing or the file was changed.
     """
-    from ...node.settings.genesis_file import read_document
+    from facechain.node.settings.genesis_file import read_document
 
     document = read_document(file)
     if not document.missing:
@@ -360,9 +361,9 @@ def _params(
 
     Raises UsageError if one of those values is invalid.
     """
-    from ...consensus.base.errors import DecodeError
-    from ...node.settings.genesis_file import parse_param
-    from ...node.settings.network_presets import check_new_params, new_network_params
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.node.settings.genesis_file import parse_param
+    from facechain.node.settings.network_presets import check_new_params, new_network_params
 
     named = {_field(setting.partition("=")[0]) for setting in settings}
     params = new_network_params(
@@ -417,7 +418,7 @@ def _report(document: GenesisDocument, *, as_json: bool) -> None:
 
 
 def _lines(document: GenesisDocument) -> list[str]:
-    from ...node.settings.genesis_file import params_to_json
+    from facechain.node.settings.genesis_file import params_to_json
 
     genesis = document.genesis
     rows: list[tuple[str, object]] = [

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import api_option, data_dir_option, examples, json_option
-from ..common.output import emit, say
-from ..errors import NotFoundError
+from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
+from facechain.cli.common.output import emit, say
+from facechain.cli.errors import NotFoundError
 
 if TYPE_CHECKING:
-    from ...node.client.administering.hiding import HidingTarget
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.administering.hiding import HidingTarget
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.group()
@@ -38,7 +38,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     A running node applies this at once. The registration stays on the chain, signed statements and proofs are
     still served, and other nodes are not affected. To delete a file from all nodes, use `facechain erase`.
     """
-    from ...node.image_store.operator_hidden import hide, hide_statement
+    from facechain.node.image_store.operator_hidden import hide, hide_statement
 
     target = _find(image, api, data_dir)
     for digest in target.files:
@@ -57,10 +57,9 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 
     What was erased stays hidden. An image that was hidden with its batch comes back only with that batch.
     """
+    from facechain.node.client.administering.hiding import HidingTarget
     from facechain.node.client.base.hash_parsing import hash_unless_file
-
-    from ...node.client.administering.hiding import HidingTarget
-    from ...node.image_store.operator_hidden import HiddenImages, show_again, show_statement
+    from facechain.node.image_store.operator_hidden import HiddenImages, show_again, show_statement
 
     digest = hash_unless_file(image)
     try:
@@ -82,7 +81,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the file hashes of the hidden images, and then the ids of the hidden batches and statements."""
-    from ...node.image_store.operator_hidden import HiddenImages
+    from facechain.node.image_store.operator_hidden import HiddenImages
 
     hidden = HiddenImages(data_dir.hidden_pictures)
     hashes = [digest.hex() for digest in (*hidden.all(), *sorted(hidden.statements.ids()))]
@@ -98,13 +97,13 @@ def _report(word: str, target: HidingTarget) -> None:
 
 def _find(text: str, api: str, data_dir: DataDir) -> HidingTarget:
     """Ask the node what `text` names. It is an image's path, a hash, an id, a batch's short id or a link."""
-    from ...media.dataset.link import is_web_address
-    from ...node.client.administering.hiding import find_image, find_target
-    from ...node.client.auditing.image.image_reading import open_image
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.base.hash_parsing import parse_short_id
-    from ...node.client.base.links import read_batch_id, read_link
-    from ..common.hexadecimal import read_hash
+    from facechain.cli.common.hexadecimal import read_hash
+    from facechain.media.dataset.link import is_web_address
+    from facechain.node.client.administering.hiding import find_image, find_target
+    from facechain.node.client.auditing.image.image_reading import open_image
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.hash_parsing import parse_short_id
+    from facechain.node.client.base.links import read_batch_id, read_link
 
     if is_web_address(text):
         digest = read_link(text).batch

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...media.system.install_hints import install_hint
-from ..common.options import examples, json_option
-from ..common.output import columns, emit
+from facechain.cli.common.options import examples, json_option
+from facechain.cli.common.output import columns, emit
+from facechain.media.system.install_hints import install_hint
 
 if TYPE_CHECKING:
-    from ...node.mining.backends import MiningBackend
+    from facechain.node.mining.backends import MiningBackend
 
 CHUNK_SECONDS = 0.05
 """The mining benchmark tries nonces in chunks, each sized to take about this long.
@@ -42,7 +42,7 @@ def bench(*, seconds: float, as_json: bool) -> None:
     The setting `mining_backend` chooses a node's backend. Its default, `auto`, takes the fastest one that
     runs on the processor.
     """
-    from ...node.mining.backends import MiningBackend, has_graphics_card, resolve_backend
+    from facechain.node.mining.backends import MiningBackend, has_graphics_card, resolve_backend
 
     backends = [
         MiningBackend.HASHLIB,
@@ -60,8 +60,8 @@ def bench(*, seconds: float, as_json: bool) -> None:
 
 def _measured(backend: MiningBackend, seconds: float) -> dict[str, Any]:
     """Return a backend's hash rate, or an installation hint if its package is missing."""
-    from ...node.mining.backends import MiningBackend, open_search
-    from ...node.mining.hashlib_nonce_search import PREFIX_BYTES
+    from facechain.node.mining.backends import MiningBackend, open_search
+    from facechain.node.mining.hashlib_nonce_search import PREFIX_BYTES
 
     try:
         search = open_search(backend)

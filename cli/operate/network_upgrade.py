@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import api_option, data_dir_option, examples, json_option
-from ..common.output import columns, emit, facts
-from ..common.submit_statement import Signing, statement_options
-from ..errors import RefusedError
+from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
+from facechain.cli.common.output import columns, emit, facts
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.errors import RefusedError
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 VERSIONS = click.IntRange(min=1, max=2**32 - 1)
 HEIGHTS = click.IntRange(min=1, max=2**63 - 1)
@@ -64,7 +64,7 @@ def cancel(*, signing: Signing) -> None:
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Print the current version, the scheduled upgrade, and proposals that need more approvals."""
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     upgrades = ask_node(api, data_dir, lambda client: client.upgrades())
     scheduled = "nothing"
@@ -91,7 +91,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 def _submit_request(signing: Signing, what: str, *, version: int, height: int) -> None:
     """Submit an administrator's vote for protocol `version` from block `height` on, and print its id as `what`."""
-    from ...consensus.enums_and_permissions import Kind
-    from ...consensus.payloads import ProtocolUpgrade
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import ProtocolUpgrade
 
     signing.submit(what, Kind.PROTOCOL_UPGRADE, ProtocolUpgrade(version=version, activation_height=height))

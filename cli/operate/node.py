@@ -11,20 +11,21 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.interpreter_tuning import tuned_interpreter
-from ..common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
-from ..common.options import examples, list_option, node_settings_options, passphrase_file_option
-from ..errors import RefusedError, UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.key_files_and_passphrases import Passphrases, ledger_key_info, open_key
+from facechain.cli.common.options import examples, list_option, node_settings_options, passphrase_file_option
+from facechain.cli.errors import RefusedError, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.node.interpreter_tuning import tuned_interpreter
+
 from .api_token_commands import token
 from .hidden_images import picture
 from .node_status_and_stop import status, stop
 
 if TYPE_CHECKING:
-    from ...consensus.params import Genesis
-    from ...node.client.witnessing.node_witness import NodeWitness
-    from ...node.service import NodeKeys
-    from ...node.settings.config import NodeConfig
+    from facechain.consensus.params import Genesis
+    from facechain.node.client.witnessing.node_witness import NodeWitness
+    from facechain.node.service import NodeKeys
+    from facechain.node.settings.config import NodeConfig
 
 
 @click.group()
@@ -99,8 +100,8 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
     Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
-    from ...node.settings.config import load_config, render_config
-    from ...node.settings.run_as_data_dir_owner import acting_for_owner
+    from facechain.node.settings.config import load_config, render_config
+    from facechain.node.settings.run_as_data_dir_owner import acting_for_owner
 
     settings = load_config(
         overrides=options, environment=os.environ, config_file=config, runs_commands=not print_config
@@ -114,12 +115,12 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 @tuned_interpreter()  # already for the imports, which take a tenth less time
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
-    from ...node.client.joining import obtain_genesis
-    from ...node.node_logs import flush_log, start_logging
-    from ...node.run import run_node
-    from ...node.settings.network_filesystem_warning import warn_of_share
-    from ...node.settings.signing_certificates import is_certificate_named
-    from ...node.upload_registration import MarkingClients, register
+    from facechain.node.client.joining import obtain_genesis
+    from facechain.node.node_logs import flush_log, start_logging
+    from facechain.node.run import run_node
+    from facechain.node.settings.network_filesystem_warning import warn_of_share
+    from facechain.node.settings.signing_certificates import is_certificate_named
+    from facechain.node.upload_registration import MarkingClients, register
 
     config.layout.create()
     genesis = obtain_genesis(config)
@@ -142,8 +143,8 @@ def _witness(
     """Return the witness that the setting `witness_key` asks for, if any."""
     if config.witness_key is None:
         return None
-    from ...node.client.submitting.statement_signing import Author
-    from ...node.client.witnessing.node_witness import NodeWitness
+    from facechain.node.client.submitting.statement_signing import Author
+    from facechain.node.client.witnessing.node_witness import NodeWitness
 
     if config.api_detect_only:
         raise UsageError(
@@ -161,10 +162,10 @@ def _witness(
 
 
 def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
-    from ...node.api.auth.token_file import load_or_create_token
-    from ...node.keys.node_key import open_node_key
-    from ...node.mining.backends import MiningBackend, has_graphics_card
-    from ...node.service import NodeKeys
+    from facechain.node.api.auth.token_file import load_or_create_token
+    from facechain.node.keys.node_key import open_node_key
+    from facechain.node.mining.backends import MiningBackend, has_graphics_card
+    from facechain.node.service import NodeKeys
 
     if config.mine and config.mining_key is None:
         raise UsageError(

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.options import api_option, data_dir_option, examples, json_option
-from ..common.output import emit, facts, say
-from ..errors import CheckFailedError, ExitCode, NotFoundError
+from facechain.cli.common.options import api_option, data_dir_option, examples, json_option
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.errors import CheckFailedError, ExitCode, NotFoundError
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 STOP_SECONDS = 60.0
 
@@ -29,8 +29,8 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
     If something is wrong with the node, the command says what to do and exits with 2. It only warns of an old
     newest block and of missing files.
     """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.maintenance.doctor_status_checks import examine_status
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.maintenance.doctor_status_checks import examine_status
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
     problems = status_problems(content)
@@ -111,7 +111,7 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
 @data_dir_option
 def stop(*, timeout: float, data_dir: DataDir) -> None:
     """Stop the node that uses this data directory, and wait until it has ended."""
-    from ...node.maintenance.find_and_stop_node import stop_node
+    from facechain.node.maintenance.find_and_stop_node import stop_node
 
     ended = stop_node(data_dir.store, seconds=timeout)
     if ended is None:

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..common.durations import duration_seconds
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
-from ..common.output import columns, emit, say
-from ..errors import RefusedError
+from facechain.cli.common.durations import duration_seconds
+from facechain.cli.common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.errors import RefusedError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 _KEY_DIGITS_SHOWN: Final = 16
 
@@ -184,7 +184,7 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 def _check_peer(text: str, *, is_endpoint: bool) -> str:
     """Return a peer in full. Refuse what the node would refuse, with the same exit code, but name the mistake."""
-    from ...node.settings.value_types import PATTERN, PEER
+    from facechain.node.settings.value_types import PATTERN, PEER
 
     kind = PEER if is_endpoint else PATTERN
     try:
@@ -204,7 +204,7 @@ def _call_api(
     query: Mapping[str, str] | None = None,
     content: Mapping[str, object] | None = None,
 ) -> dict[str, Any]:
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     answer: dict[str, Any] = ask_node(
         api,

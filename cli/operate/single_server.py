@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.settings.data_dir import default_data_dir
-from ..common.options import is_typed
-from ..common.output import emit, facts, say
+from facechain.cli.common.options import is_typed
+from facechain.cli.common.output import emit, facts, say
+from facechain.node.settings.data_dir import default_data_dir
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from ...node.settings.data_dir import DataDir
-    from ...node.settings.genesis_file import GenesisDocument
-    from ..common.key_files_and_passphrases import Passphrases
+    from facechain.cli.common.key_files_and_passphrases import Passphrases
+    from facechain.node.settings.data_dir import DataDir
+    from facechain.node.settings.genesis_file import GenesisDocument
 
 
 def init_single_server(
@@ -34,8 +34,8 @@ def init_single_server(
 
     `draft` returns the unsigned genesis for the given administrators and producers.
     """
-    from ...node.client.base.links import is_local_link
-    from ...node.settings.single_server import ADMIN_KEY, PUBLISHER_KEY, SingleServer
+    from facechain.node.client.base.links import is_local_link
+    from facechain.node.settings.single_server import ADMIN_KEY, PUBLISHER_KEY, SingleServer
 
     server = SingleServer.plan(data_dir, name=name, public_url=public_url or "")
     document = draft([server.admin.public.hex()], [server.publisher.public.hex()])

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...node.client.auditing.image.audit import Result
+from facechain.node.client.auditing.image.audit import Result
+
 from .audit import checks_json
 from .evidence_checks import verdict_lines
 
 if TYPE_CHECKING:
-    from ...consensus.audit.verify_absence import JudgedAbsence
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
 
 
 def absence_json(found: JudgedAbsence) -> dict[str, Any]:
@@ -28,7 +29,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
 
 def absence_lines(found: JudgedAbsence, *, is_brief: bool = False) -> list[str]:
     """Return the text lines that report on a proof that an image is not registered, after it was checked."""
-    from ...consensus.audit.not_found_reliability import format_iso_time
+    from facechain.consensus.audit.not_found_reliability import format_iso_time
 
     word = Result(found.result.value).value.upper().replace("-", " ")
     as_of = f"The proof is as of {format_iso_time(found.time_ms)}. It does not cover later registrations."

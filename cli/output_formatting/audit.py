@@ -7,8 +7,13 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.anonymization_review_claims import declared_review, describe_review, is_review_list
-from ...consensus.audit.declared_image_kind import (
+from facechain.cli.common.output import columns, facts
+from facechain.consensus.audit.anonymization_review_claims import (
+    declared_review,
+    describe_review,
+    is_review_list,
+)
+from facechain.consensus.audit.declared_image_kind import (
     COVERED_FACES,
     REPLACED_FACES,
     STAND_INS,
@@ -17,26 +22,31 @@ from ...consensus.audit.declared_image_kind import (
     has_covered_faces,
     has_replaced_faces,
 )
-from ...consensus.audit.model_terms import DECLARED_ORIGIN, TERMS, has_declared_origin, registered_terms
-from ...consensus.audit.privacy_claims import epsilon_warning
-from ...consensus.audit.revocation import Cause, Reason
-from ...media.dataset.title import title_of
-from ...media.verdict.sentence_formatting import sentence, short, short_hashes
-from ...node.client.auditing.image.audit import Audit, AuditedRegistration, Result
-from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
-from ..common.output import columns, facts
+from facechain.consensus.audit.model_terms import (
+    DECLARED_ORIGIN,
+    TERMS,
+    has_declared_origin,
+    registered_terms,
+)
+from facechain.consensus.audit.privacy_claims import epsilon_warning
+from facechain.consensus.audit.revocation import Cause, Reason
+from facechain.media.dataset.title import title_of
+from facechain.media.verdict.sentence_formatting import sentence, short, short_hashes
+from facechain.node.client.auditing.image.audit import Audit, AuditedRegistration, Result
+from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+
 from .evidence_checks import verdict_lines
 from .model_privacy_summary import privacy_line
 from .short_texts import author_text, date_text
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...consensus.audit.evidence_verification import Verdict
-    from ...consensus.audit.extract_provenance import Provenance, StageFact
-    from ...consensus.audit.judgement import JudgedClaim
-    from ...consensus.payloads import Stage
-    from ...media.matching.comparison import Comparison
-    from ...node.client.auditing.image.regeneration_result import Reproduction
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.audit.evidence_verification import Verdict
+    from facechain.consensus.audit.extract_provenance import Provenance, StageFact
+    from facechain.consensus.audit.judgement import JudgedClaim
+    from facechain.consensus.payloads import Stage
+    from facechain.media.matching.comparison import Comparison
+    from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 PERCEPTUAL_HASH_BITS: Final = 256
 _TRAINING_DETAILS_MAX: Final = 3
@@ -178,7 +188,7 @@ def remedy_lines(
 
 
 def _match_json(audit: Audit) -> dict[str, Any] | None:
-    from ...media.pixels.perceptual_hashing import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+    from facechain.media.pixels.perceptual_hashing import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 
     match = None if audit.lookup is None else audit.lookup.match_json()
     if match is None:
@@ -218,7 +228,7 @@ def checks_json(verdict: Verdict) -> dict[str, Any]:
 
 def provenance_json(story: Provenance) -> dict[str, Any]:
     """Return an image's provenance as JSON."""
-    from ...consensus.image_records import NO_CLUSTER
+    from facechain.consensus.image_records import NO_CLUSTER
 
     record = story.record
     return {
@@ -386,7 +396,7 @@ def brief_rows(
 
 
 def _brief_image_rows(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
-    from ...media.marks.generator_model import model_label, name_in, version_in
+    from facechain.media.marks.generator_model import model_label, name_in, version_in
 
     author, *others = brief_rows([provenance], batch=provenance.batch, is_trusted=audit.network_trusted)
     yield author
@@ -419,8 +429,8 @@ def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
 
 
 def _match_lines(audit: Audit) -> Iterator[str]:
-    from ...media.matching.false_match_rate import describe_false_match_chance
-    from ...media.pixels.perceptual_hashing import MATCH_DISTANCE
+    from facechain.media.matching.false_match_rate import describe_false_match_chance
+    from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
 
     if audit.lookup is None or (match := audit.lookup.match) is None:
         return
@@ -449,7 +459,7 @@ def _claim_row(claim: AuditedRegistration) -> tuple[str, str, str]:
 
 
 def _file_row(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, object]]:
-    from ...consensus.withhold_or_erase_requests import Publication
+    from facechain.consensus.withhold_or_erase_requests import Publication
 
     if (key := audit.erased_by) is not None:
         yield (
@@ -461,8 +471,8 @@ def _file_row(audit: Audit, provenance: Provenance) -> Iterator[tuple[str, objec
 
 
 def _trust_anchor_row(claim: JudgedClaim | None) -> Iterator[tuple[str, object]]:
-    from ...consensus.audit.judgement import TrustAnchorKind
-    from ...consensus.audit.not_found_reliability import format_iso_time
+    from facechain.consensus.audit.judgement import TrustAnchorKind
+    from facechain.consensus.audit.not_found_reliability import format_iso_time
 
     if claim is not None:
         words = {
@@ -499,7 +509,7 @@ def _trust(option: str, *, is_trusted: bool) -> str:
 
 
 def _author_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
-    from ...consensus.audit.not_found_reliability import format_iso_time
+    from facechain.consensus.audit.not_found_reliability import format_iso_time
 
     yield (
         "registered by",
@@ -514,7 +524,7 @@ def _author_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
 
 
 def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[tuple[str, object]]:
-    from ...consensus.image_records import NO_CLUSTER
+    from facechain.consensus.image_records import NO_CLUSTER
 
     record, header = provenance.record, provenance.header
     yield from _author_rows(provenance)
@@ -546,7 +556,7 @@ def _provenance_rows(provenance: Provenance, *, trust: str) -> Iterator[tuple[st
 
 def _model_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
     """Yield the rows on the image's model: its name, terms of use, training data, privacy and release filter."""
-    from ...consensus.enums_and_permissions import StageType
+    from facechain.consensus.enums_and_permissions import StageType
 
     yield (
         "edited with" if provenance.has_covered_faces else "model",
@@ -574,8 +584,8 @@ def _model_rows(provenance: Provenance) -> Iterator[tuple[str, object]]:
 
 def _may_lack_reports(provenance: Provenance) -> bool:
     """Return whether the measurements in a proof fill one of the quotas with which a node chooses them."""
-    from ...consensus.audit import extract_provenance as quotas
-    from ...consensus.enums_and_permissions import StageType
+    from facechain.consensus.audit import extract_provenance as quotas
+    from facechain.consensus.enums_and_permissions import StageType
 
     reports = Counter(fact.author for fact in provenance.of_type(StageType.PRIVACY))
     if max(reports.values(), default=0) >= quotas.MEASUREMENTS_EACH:
@@ -609,8 +619,8 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
 
 
 def _stage_summary(stage: Stage) -> str:
-    from ...consensus.enums_and_permissions import StageType
-    from ...media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
+    from facechain.consensus.enums_and_permissions import StageType
+    from facechain.media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
 
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)

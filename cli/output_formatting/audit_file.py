@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
+
 from .audit_file_reader import read_audit_file
 from .bulk_audit_lines import (
     COLUMNS,
@@ -27,7 +28,7 @@ from .bulk_audit_lines import (
 )
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.image.bulk_audit import Audited
 
 CSV_SUFFIX: Final = ".csv"
 JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})

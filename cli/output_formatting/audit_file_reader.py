@@ -17,7 +17,8 @@ from itertools import islice
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from ..errors import ExitCode, UsageError
+from facechain.cli.errors import ExitCode, UsageError
+
 from .bulk_audit_lines import COLUMNS, ResultRow, csv_heading
 
 JSON_START: Final = '{"subject": '

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.audit.model_terms import registered_terms
-from ...media.dataset.layout import METADATA_FILE
-from ...media.dataset.title import title_of
-from ...media.files.image_finder import SHOWN_MAX
-from ...media.marks.generator_model import name_for_programs
-from ...media.verdict.sentence_formatting import sentence
-from ...node.client.auditing.data_set.results import BatchAudit
-from ...node.client.auditing.image.bulk_audit import ImageProblem
-from ..common.output import facts
+from facechain.cli.common.output import facts
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.media.dataset.layout import METADATA_FILE
+from facechain.media.dataset.title import title_of
+from facechain.media.files.image_finder import SHOWN_MAX
+from facechain.media.marks.generator_model import name_for_programs
+from facechain.media.verdict.sentence_formatting import sentence
+from facechain.node.client.auditing.data_set.results import BatchAudit
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+
 from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, remedy_lines
 from .bulk_audit_lines import printable_name
 from .data_set_statements import (

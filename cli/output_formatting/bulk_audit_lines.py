@@ -13,17 +13,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.model_terms import registered_terms
-from ...media.files.image_finder import SHOWN_MAX
-from ...media.files.spreadsheet_cells import without_formula
-from ...node.client.auditing.data_set.results import most_severe_code
-from ...node.client.base.errors import ExitCode
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.media.files.image_finder import SHOWN_MAX
+from facechain.media.files.spreadsheet_cells import without_formula
+from facechain.node.client.auditing.data_set.results import most_severe_code
+from facechain.node.client.base.errors import ExitCode
+
 from .audit import audit_json, headline, plain_headline, reproduction_note
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
-    from ...node.client.auditing.image.bulk_audit import Audited
-    from ...node.client.auditing.image.regeneration_result import Reproduction
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.image.regeneration_result import Reproduction
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"

@@ -6,15 +6,16 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.not_found_reliability import format_iso_time
-from ...media.dataset.download_size import rounded_size
-from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
-from ..common.output import columns
-from ..terminal_text import wrapped
+from facechain.cli.common.output import columns
+from facechain.cli.terminal_text import wrapped
+from facechain.consensus.audit.not_found_reliability import format_iso_time
+from facechain.media.dataset.download_size import rounded_size
+from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+
 from .short_texts import author_text, date_text, images_text
 
 if TYPE_CHECKING:
-    from ...node.client.base.data_set_listing import ListedDataSet
+    from facechain.node.client.base.data_set_listing import ListedDataSet
 
 
 _TERMS_CHARACTERS_MAX: Final = 30

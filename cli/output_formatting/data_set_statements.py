@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from ...media.files.image_finder import SHOWN_MAX, join_names
-from ...node.client.auditing.image.regenerator import NOT_SAMPLED
+from facechain.media.files.image_finder import SHOWN_MAX, join_names
+from facechain.node.client.auditing.image.regenerator import NOT_SAMPLED
+
 from .audit import ONLY_A_CLAIM, offline_line
 from .bulk_audit_lines import printable_name
 from .short_texts import date_text, images_text
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...media.dataset.card_check import CardCheck
-    from ...node.client.auditing.data_set.label_comparison import LabelCheck
-    from ...node.client.auditing.data_set.results import BatchAudit, LooseAudit
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.card_check import CardCheck
+    from facechain.node.client.auditing.data_set.label_comparison import LabelCheck
+    from facechain.node.client.auditing.data_set.results import BatchAudit, LooseAudit
 
 FROM_LINK: Final = "The network, and so the author's name, is known only from the link."
 ONLY_FROM_LINK: Final = (

@@ -7,15 +7,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from ...consensus.audit.model_terms import registered_terms
-from ...media.verdict.results import Detection
-from ...media.verdict.sentence_formatting import sentence, short_hashes
-from ..common.output import columns
+from facechain.cli.common.output import columns
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.media.verdict.results import Detection
+from facechain.media.verdict.sentence_formatting import sentence, short_hashes
+
 from .audit import comparison_lines, reproduction_json, reproduction_line, reproduction_note
 from .bulk_audit_lines import UNREADABLE, ResultRow, printable_name, summary
 
 if TYPE_CHECKING:
-    from ...node.client.detecting import Detected
+    from facechain.node.client.detecting import Detected
 
 
 def detection_json(item: Detected) -> dict[str, Any]:

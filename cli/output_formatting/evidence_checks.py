@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from ...media.verdict.sentence_formatting import short_hashes
-from ..common.output import columns
+from facechain.cli.common.output import columns
+from facechain.media.verdict.sentence_formatting import short_hashes
 
 if TYPE_CHECKING:
-    from ...consensus.audit.evidence_verification import Layer, Verdict
+    from facechain.consensus.audit.evidence_verification import Layer, Verdict
 
 
 def verdict_lines(verdict: Verdict, *, is_brief: bool = False) -> list[str]:
@@ -17,7 +17,7 @@ def verdict_lines(verdict: Verdict, *, is_brief: bool = False) -> list[str]:
 
     With `is_brief`, the checks that passed or were skipped are only counted.
     """
-    from ...consensus.audit.evidence_verification import Status
+    from facechain.consensus.audit.evidence_verification import Status
 
     if not is_brief:
         return _table(verdict.layers, verdict)
@@ -49,7 +49,7 @@ def _table(checks: Iterable[Layer], verdict: Verdict) -> list[str]:
 
 def _detail(check: Layer, verdict: Verdict) -> str:
     """Hashes are shortened, except in a failed check, where any digit may be the one that differs."""
-    from ...consensus.audit.evidence_verification import Status
+    from facechain.consensus.audit.evidence_verification import Status
 
     if check.name == "record" and check.status is Status.PASSED:
         return f"{check.detail}, counted from 0"

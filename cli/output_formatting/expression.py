@@ -4,20 +4,20 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
-from ..common.output import columns, facts
+from facechain.cli.common.output import columns, facts
 
 if TYPE_CHECKING:
-    from ...gan.expression.accuracy_metrics import Scores
-    from ...gan.expression.checkpoints import LoadedClassifier
-    from ...gan.expression.dataset import LabelledFaces
-    from ...gan.expression.distribution import Distribution
+    from facechain.gan.expression.accuracy_metrics import Scores
+    from facechain.gan.expression.checkpoints import LoadedClassifier
+    from facechain.gan.expression.dataset import LabelledFaces
+    from facechain.gan.expression.distribution import Distribution
 
 DIGITS = 4
 
 
 def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClassifier") -> dict[str, Any]:
     """Return a classifier's evaluation as JSON, starting with the keys n, accuracy and macro_f1."""
-    from ...gan.expression.dataset import PREPARATION, SELECTION
+    from facechain.gan.expression.dataset import PREPARATION, SELECTION
 
     return {
         **headline(scores),
@@ -89,7 +89,7 @@ def distribution_content(found: "Distribution", classifier: bytes, written: list
 
     `classifier` is the SHA-256 of the classifier's file. `written` lists the files that the command wrote.
     """
-    from ...gan.expression.distribution import NOTE
+    from facechain.gan.expression.distribution import NOTE
 
     return {
         "n": found.n,

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from ...consensus.audit.model_terms import registered_terms
-from ...media.dataset.layout import FETCHED_FILES
-from ...media.dataset.title import title_of
-from ...media.files.image_finder import SHOWN_MAX
-from ...node.client.base.errors import ExitCode
-from ..common.output import facts
+from facechain.cli.common.output import facts
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.media.dataset.layout import FETCHED_FILES
+from facechain.media.dataset.title import title_of
+from facechain.media.files.image_finder import SHOWN_MAX
+from facechain.node.client.base.errors import ExitCode
+
 from .audit import ONLY_A_CLAIM, batch_rows, brief_rows
 from .data_set_statements import (
     FROM_LINK,
@@ -33,7 +34,7 @@ from .data_set_statements import (
 from .short_texts import images_text
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.data_set.results import BatchShare, LooseAudit
+    from facechain.node.client.auditing.data_set.results import BatchShare, LooseAudit
 
 _RESULTS = {
     ExitCode.OK: "verified",

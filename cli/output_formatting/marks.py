@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from ..common.output import facts
-from ..terminal_text import escaped
+from facechain.cli.common.output import facts
+from facechain.cli.terminal_text import escaped
 
 STATES: Final = {
     "trusted": "valid, and the signer is on your trust list",

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...media.dataset.model_privacy import report_summary
+from facechain.media.dataset.model_privacy import report_summary
 
 if TYPE_CHECKING:
-    from ...consensus.payloads import Stage
+    from facechain.consensus.payloads import Stage
 
 
 def privacy_line(stage: Stage) -> str:

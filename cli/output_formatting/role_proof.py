@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, fields
 from typing import TYPE_CHECKING, Any, Self
 
-from ...node.client.auditing.trust.role_proof import JudgedRole, judge_role
-from ..common.output import facts
-from ..errors import ExitCode
+from facechain.cli.common.output import facts
+from facechain.cli.errors import ExitCode
+from facechain.node.client.auditing.trust.role_proof import JudgedRole, judge_role
 
 if TYPE_CHECKING:
-    from ...consensus.audit.light_client import LightClient
-    from ...consensus.audit.role_and_header_files import RoleFile, RoleVerdict
-    from ...node.client.auditing.trust.header_chain import HeaderChain
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.role_and_header_files import RoleFile, RoleVerdict
+    from facechain.node.client.auditing.trust.header_chain import HeaderChain
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,8 +1,8 @@
 """Words the authors, dates and counts that the short answers of several commands have."""
 
-from ...consensus.audit.not_found_reliability import format_iso_time
-from ...node.client.base.hash_parsing import SHORT_ID_DIGITS
-from ...node.client.base.versions import NewerVersion
+from facechain.consensus.audit.not_found_reliability import format_iso_time
+from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+from facechain.node.client.base.versions import NewerVersion
 
 
 def author_text(key: bytes, name: str | None) -> str:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...consensus.base.exit_codes import ExitCode
-from ...media.marks.certificates import name_of
-from ...media.verdict.signed_result import MEANING
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.marks.certificates import name_of
+from facechain.media.verdict.signed_result import MEANING
+
 from .bulk_audit_lines import printable_name
 
 if TYPE_CHECKING:
-    from ...media.verdict.signed_result import SignedResult
-    from ...node.client.auditing.image.detection_result_file import CheckedResult
+    from facechain.media.verdict.signed_result import SignedResult
+    from facechain.node.client.auditing.image.detection_result_file import CheckedResult
 
 _RESULTS = {ExitCode.OK: "verified", ExitCode.FAILED: "failed", ExitCode.UNVOUCHED: "unvouched"}
 

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ...media.system.command_lines import quote_url
-from ...media.verdict.sentence_formatting import sentence
-from ...node.client.base.links import is_local_link
-from ...node.client.submitting.upload_result import ONLY_LIST_HELD, UploadState
-from ..common.output import columns, facts
+from facechain.cli.common.output import columns, facts
+from facechain.media.system.command_lines import quote_url
+from facechain.media.verdict.sentence_formatting import sentence
+from facechain.node.client.base.links import is_local_link
+from facechain.node.client.submitting.upload_result import ONLY_LIST_HELD, UploadState
+
 from .short_texts import author_text, images_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
-    from ...media.dataset.file_list import FolderSummary
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.media.dataset.file_list import FolderSummary
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
 _LOCAL_LINK: Final = (
     "the link works on this machine only, until the node's setting public_url has a public address"

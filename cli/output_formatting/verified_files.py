@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from ..common.output import facts
+from facechain.cli.common.output import facts
+
 from .audit import ONLY_A_CLAIM, brief_rows, headline, plain_headline, reproduction_note
 from .data_set_statements import FROM_LINK
 from .short_texts import images_text
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
-    from ...node.client.auditing.image.audit import Audit
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.node.client.auditing.image.audit import Audit
 
 _MAY_BE_WITHDRAWN: Final = "The node showed no withdrawal, but did not prove that the images have none."
 

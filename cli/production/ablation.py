@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
-from ..common.generator_options import device_option, load_faces, training_holdout_option
-from ..common.options import examples, json_option, path_option
-from ..common.output import emit, say
+from facechain.cli.common.generator_options import device_option, load_faces, training_holdout_option
+from facechain.cli.common.options import examples, json_option, path_option
+from facechain.cli.common.output import emit, say
 
 
 @click.command(
@@ -67,11 +67,11 @@ def ablation(
     seeds. It also clusters the first variant's faces in three feature spaces. A difference that is smaller
     than the spread between seeds shows no effect.
     """
-    from ...gan import ablation as study
-    from ...gan.device import open_device
-    from ...gan.metrics.extractors import open_network
-    from ...gan.model.checkpoints import GENERATOR_FILE
-    from ...gan.model.presets import find_preset
+    from facechain.gan import ablation as study
+    from facechain.gan.device import open_device
+    from facechain.gan.metrics.extractors import open_network
+    from facechain.gan.model.checkpoints import GENERATOR_FILE
+    from facechain.gan.model.presets import find_preset
 
     config = find_preset(preset)
     options = study.AblationOptions(

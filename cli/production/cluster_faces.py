@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.clustering_options import clustering_options, fit_default_clusters
-from ..common.generator_options import report_ingest_statistics
-from ..common.options import examples, json_option, path_option
-from ..common.output import columns, emit, facts, plain, say
-from ..common.progress import progress_bar
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.clustering_options import clustering_options, fit_default_clusters
+from facechain.cli.common.generator_options import report_ingest_statistics
+from facechain.cli.common.options import examples, json_option, path_option
+from facechain.cli.common.output import columns, emit, facts, plain, say
+from facechain.cli.common.progress import progress_bar
+from facechain.cli.help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
-    from ...gan.clusters.clustering import Clustering, ClusteringOptions
+    from facechain.gan.clusters.clustering import Clustering, ClusteringOptions
 
 
 @click.command(
@@ -60,13 +60,13 @@ def cluster(
     The command clusters by the pixels or by the face. It writes the model, a table of labels, charts, and the
     face nearest to each centroid, and prints how well the clusters are separated.
     """
-    from ...gan.clusters.files import write_clustering, write_umap
-    from ...gan.clusters.stage_record import clustering_record
-    from ...gan.clusters.stored_images import open_stored_images
-    from ...gan.faces.copy_details import is_framed_as_portrait
-    from ...gan.model.latents import parse_seed
-    from ...gan.provenance_records import extend, read_stages, write_stages
-    from ...media.dataset.layout import STAGE_FILE
+    from facechain.gan.clusters.files import write_clustering, write_umap
+    from facechain.gan.clusters.stage_record import clustering_record
+    from facechain.gan.clusters.stored_images import open_stored_images
+    from facechain.gan.faces.copy_details import is_framed_as_portrait
+    from facechain.gan.model.latents import parse_seed
+    from facechain.gan.provenance_records import extend, read_stages, write_stages
+    from facechain.media.dataset.layout import STAGE_FILE
 
     with progress_bar(None, "decode") as advance:
         stored = open_stored_images(images, advance=advance)
@@ -91,8 +91,8 @@ def cluster(
 
 
 def _print(result: "Clustering", out: Path, digest: bytes, *, seed: bytes, as_json: bool) -> None:
-    from ...gan.clusters.descriptions import describe_clusters
-    from ...gan.clusters.quality import measure_quality
+    from facechain.gan.clusters.descriptions import describe_clusters
+    from facechain.gan.clusters.quality import measure_quality
 
     content: dict[str, object] = {
         "out": str(out),

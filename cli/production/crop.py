@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.failed_files import raise_failures
-from ..common.options import examples, file_option, folder_option, json_option
-from ..common.output import emit, facts, say
-from ..common.progress import bars
-from ..errors import UsageError
+from facechain.cli.common.failed_files import raise_failures
+from facechain.cli.common.options import examples, file_option, folder_option, json_option
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.progress import bars
+from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from ...gan.cropping.crop_photographs import CropReport
+    from facechain.gan.cropping.crop_photographs import CropReport
 
 
 @click.command(
@@ -68,9 +68,9 @@ def crop(
 
     Run the command again to continue after a stop, or to add new photographs.
     """
-    from ...gan.cropping.crop_photographs import crop_photographs
-    from ...gan.cropping.face_crops import CropOptions
-    from ...media.anonymization import open_detector
+    from facechain.gan.cropping.crop_photographs import crop_photographs
+    from facechain.gan.cropping.face_crops import CropOptions
+    from facechain.media.anonymization import open_detector
 
     options = CropOptions(size=size, min_face=min_face, min_sharpness=min_sharpness)
     finder = open_detector(detector)
@@ -87,7 +87,7 @@ def crop(
 
 
 def _print(report: "CropReport", *, as_json: bool) -> None:
-    from ...gan.data.identities import normalise_name
+    from facechain.gan.data.identities import normalise_name
 
     named = [normalise_name(who) for who in report.people.values() if who]
     dropped = dict(sorted(report.dropped.items()))

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.generator_choice import generator_name_options, named_generator
-from ..common.generator_options import (
+from facechain.cli.common.generator_choice import generator_name_options, named_generator
+from facechain.cli.common.generator_options import (
     device_option,
     evaluation_holdout_option,
     load_faces,
     resnet_weights_option,
 )
-from ..common.options import (
+from facechain.cli.common.options import (
     LongNameOption,
     add_options,
     examples,
@@ -22,12 +22,12 @@ from ..common.options import (
     json_option,
     path_option,
 )
-from ..common.output import emit, say
-from ..common.progress import bars
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.output import emit, say
+from facechain.cli.common.progress import bars
+from facechain.cli.help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
-    from ...gan.metrics.evaluate import Evaluation
+    from facechain.gan.metrics.evaluate import Evaluation
 
 NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2")
 
@@ -125,15 +125,15 @@ def evaluate(
     pixel statistics, speed and, if the run folder has the training state, the discriminator's accuracy. The
     same figures for real training faces are printed for comparison.
     """
-    from ...gan.device import open_device
-    from ...gan.faces.generation import draws_portraits
-    from ...gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
-    from ...gan.faces.training_framing import portrait_views, training_crop, training_digest
-    from ...gan.metrics import evaluate as evaluation
-    from ...gan.metrics.extractors import open_network
-    from ...gan.metrics.merge_evaluations import join_earlier, read_earlier
-    from ...gan.provenance_records import extend, write_stages
-    from ...media.dataset.layout import STAGE_FILE
+    from facechain.gan.device import open_device
+    from facechain.gan.faces.generation import draws_portraits
+    from facechain.gan.faces.load_generator import DEFAULT_GENERATOR, open_any_generator
+    from facechain.gan.faces.training_framing import portrait_views, training_crop, training_digest
+    from facechain.gan.metrics import evaluate as evaluation
+    from facechain.gan.metrics.extractors import open_network
+    from facechain.gan.metrics.merge_evaluations import join_earlier, read_earlier
+    from facechain.gan.provenance_records import extend, write_stages
+    from facechain.media.dataset.layout import STAGE_FILE
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()

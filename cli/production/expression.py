@@ -6,20 +6,20 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.generator_options import (
+from facechain.cli.common.generator_options import (
     checkpoint_images_option,
     device_option,
     report_ingest_statistics,
     resnet_weights_option,
     show,
 )
-from ..common.options import LongNameOption, examples, file_option, json_option, path_option
-from ..common.output import emit, say, show_json
-from ..common.progress import progress_bar
-from ..common.stop_signals import exit_code_of, stop_on_signals
-from ..errors import ExitCode, UsageError
-from ..help_pages import USUAL, SectionedCommand
-from ..output_formatting.expression import (
+from facechain.cli.common.options import LongNameOption, examples, file_option, json_option, path_option
+from facechain.cli.common.output import emit, say, show_json
+from facechain.cli.common.progress import progress_bar
+from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
+from facechain.cli.errors import ExitCode, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.expression import (
     distribution_content,
     distribution_lines,
     headline,
@@ -28,12 +28,12 @@ from ..output_formatting.expression import (
 )
 
 if TYPE_CHECKING:
-    from ...gan.expression.checkpoints import LoadedClassifier
-    from ...gan.expression.config import ExpressionConfig
-    from ...gan.expression.dataset import LabelledFaces
-    from ...gan.expression.inference import Probabilities
-    from ...gan.expression.predictions_file import ExpressionTable
-    from ...gan.expression.training_run import ExpressionRun
+    from facechain.gan.expression.checkpoints import LoadedClassifier
+    from facechain.gan.expression.config import ExpressionConfig
+    from facechain.gan.expression.dataset import LabelledFaces
+    from facechain.gan.expression.inference import Probabilities
+    from facechain.gan.expression.predictions_file import ExpressionTable
+    from facechain.gan.expression.training_run import ExpressionRun
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
@@ -135,13 +135,13 @@ def train(
         preset, seed=seed, total_images=images, decay_share=decay_share, learning_rate=learning_rate
     )
     if dry_run:
-        from ...gan.expression.config import to_json
+        from facechain.gan.expression.config import to_json
 
         click.echo(to_json(config))
         return ExitCode.OK
-    from ...gan.device import open_device
-    from ...gan.expression.training_run import ExpressionRun
-    from ...gan.training.run_lock import lock_run_folder
+    from facechain.gan.device import open_device
+    from facechain.gan.expression.training_run import ExpressionRun
+    from facechain.gan.training.run_lock import lock_run_folder
 
     where = open_device(device, bf16=config.bf16)
     faces = _load(data, config.classifier.resolution, for_training=True)
@@ -171,7 +171,7 @@ def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionCon
     `seed` always replaces the preset's seed. Each value in `given` replaces the setting of that name, unless
     it is None.
     """
-    from ...gan.expression.config import find_preset
+    from facechain.gan.expression.config import find_preset
 
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     return dataclasses.replace(find_preset(preset), seed=seed, **changes)
@@ -196,7 +196,7 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
     CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets complement
     each other best. The result is as slow as all of them together.
     """
-    from ...gan.expression.ensemble import join_classifiers
+    from facechain.gan.expression.ensemble import join_classifiers
 
     joined = join_classifiers(classifiers, out, small=small)
     networks = len(joined.module.members)
@@ -237,8 +237,8 @@ def evaluate(
     interval, macro-F1 with a bootstrap interval, each class, and the confusion matrix. With --json the result is one
     line. Folders of synthetic faces are refused: nobody labelled them.
     """
-    from ...gan.expression.accuracy_metrics import score
-    from ...gan.expression.inference_inputs import is_produced
+    from facechain.gan.expression.accuracy_metrics import score
+    from facechain.gan.expression.inference_inputs import is_produced
 
     if data.exists() and is_produced(data):
         raise UsageError(
@@ -268,8 +268,8 @@ def _without_copies(
 
     Returns {} if no evaluated image is a copy, if all are, or if training images were evaluated too.
     """
-    from ...gan.expression.accuracy_metrics import score
-    from ...gan.expression.dataset import TRAINING
+    from facechain.gan.expression.accuracy_metrics import score
+    from facechain.gan.expression.dataset import TRAINING
 
     fresh = ~chosen.copies_of(faces.of_usage(TRAINING))
     if fresh.all() or not fresh.any() or TRAINING in chosen.usages:
@@ -283,7 +283,7 @@ def emit_line(content: dict[str, Any]) -> None:
 
 
 def _choose(faces: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
-    from ...gan.expression.labels import TRAINING, USAGES, usage_of
+    from facechain.gan.expression.labels import TRAINING, USAGES, usage_of
 
     counts = faces.usage_counts()
     wanted = tuple(map(usage_of, usages)) or tuple(name for name in counts if name != TRAINING)
@@ -334,9 +334,9 @@ def predict(
     IMAGES are image files, folders, zip archives or batch folders. Labels are not needed or used. The command
     prints each class's share and confidence with 95% intervals.
     """
-    from ...gan.expression.annotate_batch_folder import check_matches_manifest
-    from ...gan.expression.inference_inputs import open_images
-    from ...gan.expression.predictions_file import make_table, write_table
+    from facechain.gan.expression.annotate_batch_folder import check_matches_manifest
+    from facechain.gan.expression.inference_inputs import open_images
+    from facechain.gan.expression.predictions_file import make_table, write_table
 
     target = _annotation_path(images) if annotate else None
     loaded = _open_classifier(classifier)
@@ -365,16 +365,16 @@ def show_table(*, table: Path, as_json: bool) -> None:
     PATH is a file from `predict`, or a batch folder whose expressions.jsonl covers exactly the images of that
     batch.
     """
-    from ...gan.expression.annotate_batch_folder import read_annotation
-    from ...gan.expression.predictions_file import read_table
+    from facechain.gan.expression.annotate_batch_folder import read_annotation
+    from facechain.gan.expression.predictions_file import read_table
 
     predictions = read_annotation(table) if table.is_dir() else read_table(table)
     _show_table(predictions, [], as_json=as_json)
 
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
-    from ...gan.expression.inference_inputs import is_batch
-    from ...media.dataset.layout import EXPRESSIONS_FILE
+    from facechain.gan.expression.inference_inputs import is_batch
+    from facechain.media.dataset.layout import EXPRESSIONS_FILE
 
     if len(images) != 1 or not is_batch(images[0]):
         raise UsageError(f"--annotate needs exactly one batch folder, not {' '.join(map(str, images))}")
@@ -382,7 +382,7 @@ def _annotation_path(images: tuple[Path, ...]) -> Path:
 
 
 def _show_table(table: "ExpressionTable", written: list[str], *, as_json: bool) -> None:
-    from ...gan.expression.distribution import distribution
+    from facechain.gan.expression.distribution import distribution
 
     summary = distribution(table.probabilities())
     content = distribution_content(summary, table.classifier, written)
@@ -390,13 +390,13 @@ def _show_table(table: "ExpressionTable", written: list[str], *, as_json: bool) 
 
 
 def _open_classifier(path: Path | None) -> "LoadedClassifier":
-    from ...gan.expression.checkpoints import load_classifier
+    from facechain.gan.expression.checkpoints import load_classifier
 
     return load_classifier(path)
 
 
 def _load(path: Path, resolution: int, *, for_training: bool = False) -> "LabelledFaces":
-    from ...gan.expression.dataset import open_faces, with_selection
+    from facechain.gan.expression.dataset import open_faces, with_selection
 
     with progress_bar(None, "decode") as advance:
         faces = open_faces(path, resolution=resolution, progress=lambda _: advance(1))
@@ -407,8 +407,8 @@ def _load(path: Path, resolution: int, *, for_training: bool = False) -> "Labell
 
 
 def _predict(loaded: "LoadedClassifier", faces: "LabelledFaces", device: str) -> "Probabilities":
-    from ...gan.device import open_device
-    from ...gan.expression.inference import predict as probabilities_of
+    from facechain.gan.device import open_device
+    from facechain.gan.expression.inference import predict as probabilities_of
 
     with progress_bar(len(faces), "predict") as advance:
         return probabilities_of(

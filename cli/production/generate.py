@@ -4,12 +4,12 @@ from pathlib import Path
 
 import click
 
-from ...media.pixels.copies import MAX_SIZE, CopyOptions
-from ..common.generator_choice import GeneratorChoice, generator_choice_options
-from ..common.generator_options import batch_seed, seed_option, show
-from ..common.options import bundle_options, examples, json_option, path_option
-from ..common.progress import progress_bar
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options
+from facechain.cli.common.generator_options import batch_seed, seed_option, show
+from facechain.cli.common.options import bundle_options, examples, json_option, path_option
+from facechain.cli.common.progress import progress_bar
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.media.pixels.copies import MAX_SIZE, CopyOptions
 
 
 @click.command(
@@ -61,8 +61,8 @@ def generate(
     On the same machine, the same generator, seed, options and index always give the same file. So with --seed, a run
     can be repeated into its own folder. The faces are not filtered, so use `produce` for images that you will publish.
     """
-    from ...gan.batch.generate_folder import generate_folder
-    from ...gan.faces.generation import Renderer
+    from facechain.gan.batch.generate_folder import generate_folder
+    from facechain.gan.faces.generation import Renderer
 
     value = batch_seed(seed)
     loaded, stages = choice.open()

@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..common.generator_choice import GeneratorChoice
-from ..common.generator_options import report_ingest_statistics
-from ..errors import UsageError
+from facechain.cli.common.generator_choice import GeneratorChoice
+from facechain.cli.common.generator_options import report_ingest_statistics
+from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
-    from ...gan.batch.image_folder import ImageFolder
-    from ...gan.batch.source import BatchSource
-    from ...media.marks.generator_model import Model
+    from facechain.gan.batch.image_folder import ImageFolder
+    from facechain.gan.batch.source import BatchSource
+    from facechain.media.marks.generator_model import Model
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,7 @@ class SourceOptions:
 
         `begun_with` is the hash of a stopped run's generator.
         """
-        from ...gan.batch.source import BatchSource
+        from facechain.gan.batch.source import BatchSource
 
         if self.terms is not None and is_model_registered:
             raise UsageError("--terms cannot be added to the stage that --model-statement names")
@@ -45,7 +45,7 @@ class SourceOptions:
         return BatchSource.of_folder(folder, model=self.model, terms=self.terms)
 
     def _open_folder(self, path: Path, *, is_model_registered: bool) -> ImageFolder:
-        from ...gan.batch.image_folder import open_image_folder
+        from facechain.gan.batch.image_folder import open_image_folder
 
         if self.choice.source is not None:
             raise UsageError("--images and a generator are two sources of faces", advice="give only one")

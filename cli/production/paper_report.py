@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.generator_options import load_faces, show
-from ..common.options import examples, file_option, folder_option, json_option, path_option
+from facechain.cli.common.generator_options import load_faces, show
+from facechain.cli.common.options import examples, file_option, folder_option, json_option, path_option
 
 if TYPE_CHECKING:
-    from ...gan.data.datasets import Pixels
-    from ...gan.report.mining_benchmark import MinedBlocks
+    from facechain.gan.data.datasets import Pixels
+    from facechain.gan.report.mining_benchmark import MinedBlocks
 
 DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
@@ -81,9 +81,9 @@ def report(
     The result is one self-contained HTML file. For anything that was not measured, it names the command that
     measures it.
     """
-    from ...gan.report.collect import Sources, gather
-    from ...gan.report.page import render
-    from ...media.files.atomic_write import write_atomically
+    from facechain.gan.report.collect import Sources, gather
+    from facechain.gan.report.page import render
+    from facechain.media.files.atomic_write import write_atomically
 
     sources = Sources(
         run=run,
@@ -106,7 +106,7 @@ def report(
 
 def _held_out_faces(run: Path, faces: Path) -> "Pixels":
     """Return photographs of the people who were held out from training, each of a different person if possible."""
-    from ...gan.report.held_out_faces import pick_held_out_faces
+    from facechain.gan.report.held_out_faces import pick_held_out_faces
 
     return pick_held_out_faces(run, lambda side: load_faces(faces, side))
 
@@ -117,11 +117,11 @@ def mine_blocks(count: int) -> "MinedBlocks":
     The difficulty is the paper's: a hash with four leading hex zeros. The blocks have no bodies and are not
     signed.
     """
-    from ...consensus.block import HEADER_VERSION, Header
-    from ...consensus.params import Params
-    from ...consensus.proof_of_work import target_to_bits
-    from ...gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
-    from ...node.client.submitting.batch_splitting_and_receipts import records_per_part
+    from facechain.consensus.block import HEADER_VERSION, Header
+    from facechain.consensus.params import Params
+    from facechain.consensus.proof_of_work import target_to_bits
+    from facechain.gan.report.mining_benchmark import HEX, PAPER_ZERO_DIGITS, MinedBlocks
+    from facechain.node.client.submitting.batch_splitting_and_receipts import records_per_part
 
     target = HEX ** (64 - PAPER_ZERO_DIGITS)
     previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()
@@ -153,7 +153,7 @@ def mine_blocks(count: int) -> "MinedBlocks":
 
 
 def _find_nonce(prefix: bytes, target: int) -> int:
-    from ...node.mining.hashlib_nonce_search import search
+    from facechain.node.mining.hashlib_nonce_search import search
 
     start = 0
     while True:

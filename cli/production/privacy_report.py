@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.generator_choice import is_given
-from ..common.generator_options import device_option, load_faces
-from ..common.options import (
+from facechain.cli.common.generator_choice import is_given
+from facechain.cli.common.generator_options import device_option, load_faces
+from facechain.cli.common.options import (
     Command,
     LongNameOption,
     add_options,
@@ -17,16 +17,17 @@ from ..common.options import (
     json_option,
     path_option,
 )
-from ..common.output import columns, emit, facts, say
-from ..errors import UsageError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.errors import UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .set_privacy_report import check_set, default_sheet
 
 if TYPE_CHECKING:
-    from ...gan.model.config import TrainingConfig
-    from ...gan.privacy.attack_metrics import Attack, OperatingPoint
-    from ...gan.privacy.report import PrivacyReport
-    from ...node.settings.data_dir import DataDir
+    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.privacy.attack_metrics import Attack, OperatingPoint
+    from facechain.gan.privacy.report import PrivacyReport
+    from facechain.node.settings.data_dir import DataDir
 
 UNITS = ("image", "identity")
 _FOR_RUNS = ("generated", "probes", "verifier")
@@ -71,7 +72,7 @@ def with_privacy(
     """
     import dataclasses
 
-    from ...gan.model.config import PrivacyConfig, PrivacyUnit
+    from facechain.gan.model.config import PrivacyConfig, PrivacyUnit
 
     if epsilon is None:
         if delta is not None or unit is not None:
@@ -89,7 +90,7 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     Each change is reported on stderr. If `config` does not ask for differential privacy, it is returned
     unchanged.
     """
-    from ...gan.training.dp.adjust_config import changes, private_recipe
+    from facechain.gan.training.dp.adjust_config import changes, private_recipe
 
     if not config.privacy.active:
         return config
@@ -212,9 +213,9 @@ def privacy_report(
             as_json=as_json,
         )
         return
-    from ...gan.device import open_device
-    from ...gan.model.checkpoints import GENERATOR_FILE, load_generator
-    from ...gan.privacy.report import ReportOptions, data_of_run, report_on
+    from facechain.gan.device import open_device
+    from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
+    from facechain.gan.privacy.report import ReportOptions, data_of_run, report_on
 
     about = data_of_run(run)
     people = load_generator(run / GENERATOR_FILE).config.people
@@ -254,7 +255,7 @@ def _check_mode(path: Path, *, is_set: bool) -> None:
 
 
 def _has_images(folder: Path) -> bool:
-    from ...media.formats.identification import SUFFIXES
+    from facechain.media.formats.identification import SUFFIXES
 
     return any(file.suffix.lower() in SUFFIXES for file in folder.rglob("*"))
 

@@ -8,15 +8,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.interpreter_tuning import tuned_interpreter
-from ..common.certificate_options import mark_signer_options, open_marker
-from ..common.clustering_options import clustering_options, fit_default_clusters
-from ..common.declared_model_options import model_options
-from ..common.final_wait import Wait, await_final, final_wait_options
-from ..common.generator_choice import GeneratorChoice, generator_choice_options, is_given
-from ..common.generator_options import batch_seed, seed_option
-from ..common.key_files_and_passphrases import default_key, ledger_key_info
-from ..common.options import (
+from facechain.cli.common.certificate_options import mark_signer_options, open_marker
+from facechain.cli.common.clustering_options import clustering_options, fit_default_clusters
+from facechain.cli.common.declared_model_options import model_options
+from facechain.cli.common.final_wait import Wait, await_final, final_wait_options
+from facechain.cli.common.generator_choice import GeneratorChoice, generator_choice_options, is_given
+from facechain.cli.common.generator_options import batch_seed, seed_option
+from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info
+from facechain.cli.common.options import (
     LongNameOption,
     api_option,
     bundle_options,
@@ -27,23 +26,25 @@ from ..common.options import (
     passphrase_file_option,
     path_option,
 )
-from ..common.output import emit, facts, plain, say, say_detail
-from ..common.progress import bars
-from ..common.ray_options import EngineOptions, engine_options
-from ..common.stop_signals import until_stopped
-from ..common.submit_image_batch import (
+from facechain.cli.common.output import emit, facts, plain, say, say_detail
+from facechain.cli.common.progress import bars
+from facechain.cli.common.ray_options import EngineOptions, engine_options
+from facechain.cli.common.stop_signals import until_stopped
+from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     read_predecessor,
     submit_batch_folder,
     target_options,
 )
-from ..common.submit_options import replaces_option, title_option, verbose_receipt_option
-from ..common.unused_names import unused_name
-from ..common.watermark_options import WatermarkCommand, watermark_options
-from ..errors import UsageError, changed_command
-from ..help_pages import USUAL
-from ..output_formatting.short_texts import images_text
-from ..output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
+from facechain.cli.common.unused_names import unused_name
+from facechain.cli.common.watermark_options import WatermarkCommand, watermark_options
+from facechain.cli.errors import UsageError, changed_command
+from facechain.cli.help_pages import USUAL
+from facechain.cli.output_formatting.short_texts import images_text
+from facechain.cli.output_formatting.submission import brief_receipt_lines, receipt_lines
+from facechain.node.interpreter_tuning import tuned_interpreter
+
 from .image_source import SourceOptions
 from .producer_node import Schedule, check_model, open_delivery, run_rounds, schedule_options
 
@@ -51,19 +52,19 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from contextlib import AbstractContextManager
 
-    from ...gan.batch.build_release_filter import ReferenceFaces
-    from ...gan.batch.produce import ProducedBatch
-    from ...gan.batch.producer import BatchProducer
-    from ...gan.batch.provenance import ProduceOptions
-    from ...gan.batch.source import BatchSource
-    from ...gan.clusters.clustering import ClusteringOptions
-    from ...media.marks.marker import Marker
-    from ...media.watermark.interface import Watermarks
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.planning import DraftOptions
-    from ...node.settings.data_dir import DataDir
-    from ..common.certificate_options import MarkSigner
-    from ..common.watermark_options import WatermarkChoice
+    from facechain.cli.common.certificate_options import MarkSigner
+    from facechain.cli.common.watermark_options import WatermarkChoice
+    from facechain.gan.batch.build_release_filter import ReferenceFaces
+    from facechain.gan.batch.produce import ProducedBatch
+    from facechain.gan.batch.producer import BatchProducer
+    from facechain.gan.batch.provenance import ProduceOptions
+    from facechain.gan.batch.source import BatchSource
+    from facechain.gan.clusters.clustering import ClusteringOptions
+    from facechain.media.marks.marker import Marker
+    from facechain.media.watermark.interface import Watermarks
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.planning import DraftOptions
+    from facechain.node.settings.data_dir import DataDir
 
 STORE_FOLDER = "images"
 CLUSTERING_SEED = "0"
@@ -138,8 +139,8 @@ class _BatchOptions:
 
     def options(self, source: "BatchSource", choice: GeneratorChoice) -> "ProduceOptions":
         """Convert these options to `ProduceOptions`. Of a folder they take all images, unless --count is lower."""
-        from ...gan.batch.provenance import ProduceOptions
-        from ...gan.model.latents import looks_random
+        from facechain.gan.batch.provenance import ProduceOptions
+        from facechain.gan.model.latents import looks_random
 
         loaded, count = source.loaded, self.count
         if source.available is not None:
@@ -441,7 +442,7 @@ def produce(
     With --every, it keeps registering new people until Ctrl-C or SIGTERM, and prints a line for each batch. It
     waits while the node is down or a disk or quota is full.
     """
-    from ...gan.batch.data_set import write_predecessor
+    from facechain.gan.batch.data_set import write_predecessor
 
     asked, receipt = making.asked, None
     out = _folder_of_title(asked.title) if out is None else out
@@ -483,7 +484,7 @@ def produce(
 
 def _folder_of_title(title: str | None) -> Path:
     """Return the default of --out. It is the same each time, so that the same command continues a stopped run."""
-    from ...node.client.base.title_folders import folder_of_title
+    from facechain.node.client.base.title_folders import folder_of_title
 
     if title is None:
         raise UsageError(
@@ -503,11 +504,11 @@ def _open_producer(
     making: _ProducerOptions, data_dir: "DataDir", key: str | None, out: Path, schedule: Schedule
 ) -> "Iterator[BatchProducer]":
     """Pass the command's options to `ProducerSetup`, and show progress while the release filter opens."""
-    from ...gan.batch.imagestore import ImageStore
-    from ...gan.batch.seed_store import SeedStore
-    from ...gan.producer_setup import ProducerSetup
-    from ...node.client.submitting.folder_draft import draft_of_folder
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.gan.batch.imagestore import ImageStore
+    from facechain.gan.batch.seed_store import SeedStore
+    from facechain.gan.producer_setup import ProducerSetup
+    from facechain.node.client.submitting.folder_draft import draft_of_folder
+    from facechain.node.client.submitting.outbox import Outbox
 
     asked, choice, cluster = making.asked, making.origin.choice, making.cluster
     watermarks = making.watermark.open()
@@ -550,7 +551,7 @@ def _open_producer(
 
 def _warn(producer: "BatchProducer") -> list[str]:
     """Report on the reference faces. Print the warnings about the seed, the model and the filter, and return them."""
-    from ...media.dataset.published_model import RISKS
+    from facechain.media.dataset.published_model import RISKS
 
     options, reference = producer.description.options, producer.description.reference
     warnings = (
@@ -578,7 +579,7 @@ def _warn(producer: "BatchProducer") -> list[str]:
 
 
 def _is_built_in(producer: "BatchProducer") -> bool:
-    from ...media.built_in_generators import built_in_generator
+    from facechain.media.built_in_generators import built_in_generator
 
     generator = producer.source.generator
     return generator is not None and built_in_generator(generator.digest) is not None
@@ -601,8 +602,8 @@ def _marker(
 
     The manifests name the network, the author's key and the generator.
     """
-    from ...media.marks.manifest_builder import Origin
-    from ...node.settings.data_dir import known_network
+    from facechain.media.marks.manifest_builder import Origin
+    from facechain.node.settings.data_dir import known_network
 
     author = None if key is None else ledger_key_info(data_dir, key).public
     weights = None if source.generator is None else source.generator.digest
@@ -690,7 +691,7 @@ def _brief_lines(
 
 def _check_options(asked: _BatchOptions, *, submit: bool, key: str | None, data_dir: "DataDir") -> None:
     """Reject an unusable signing key or a malformed --model-statement, before time is spent on generating images."""
-    from ...gan.provenance_records import is_statement_id
+    from facechain.gan.provenance_records import is_statement_id
 
     if submit and key is not None:
         ledger_key_info(data_dir, key)

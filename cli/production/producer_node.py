@@ -13,22 +13,29 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...media.system.systemd import notify_ready
-from ..common.durations import duration_seconds
-from ..common.final_wait import Wait, await_final
-from ..common.options import add_options, bundle_options
-from ..common.output import emit, say
-from ..common.submit_image_batch import SubmissionTarget, open_author
-from ..errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError, describe
-from ..output_formatting.submission import receipt_lines
+from facechain.cli.common.durations import duration_seconds
+from facechain.cli.common.final_wait import Wait, await_final
+from facechain.cli.common.options import add_options, bundle_options
+from facechain.cli.common.output import emit, say
+from facechain.cli.common.submit_image_batch import SubmissionTarget, open_author
+from facechain.cli.errors import (
+    CheckFailedError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+    describe,
+)
+from facechain.cli.output_formatting.submission import receipt_lines
+from facechain.media.system.systemd import notify_ready
 
 if TYPE_CHECKING:
-    from ...gan.batch.description import BatchDescription
-    from ...gan.batch.producer import BatchProducer
-    from ...gan.batch.rounds import Round
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.planning import DraftOptions
-    from ...node.client.submitting.unattended import UnattendedSubmitter
+    from facechain.gan.batch.description import BatchDescription
+    from facechain.gan.batch.producer import BatchProducer
+    from facechain.gan.batch.rounds import Round
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.planning import DraftOptions
+    from facechain.node.client.submitting.unattended import UnattendedSubmitter
 
 EVERY_DAYS_MAX: Final = 366
 
@@ -69,14 +76,14 @@ class Schedule:
 
     def stopped_generator(self, out: Path) -> str | None:
         """Return the hash of the generator of the stopped run that this command continues, if there is one."""
-        from ...gan.batch.rounds import RoundsFolder
-        from ...gan.batch.unfinished_run import stopped_generator
+        from facechain.gan.batch.rounds import RoundsFolder
+        from facechain.gan.batch.unfinished_run import stopped_generator
 
         return RoundsFolder(out).generator() if self.repeats else stopped_generator(out)
 
     def check_without_upload(self, description: BatchDescription, *, is_encrypted: bool) -> None:
         """Refuse `--no-objects` if `--keep` would then delete the only copy of batches that others are to get."""
-        from ...gan.batch.only_copy import loss_of_planned
+        from facechain.gan.batch.only_copy import loss_of_planned
 
         if self.keep is not None and is_encrypted:
             raise UsageError(
@@ -125,7 +132,7 @@ class RoundDelivery:
     until_final: bool = False
 
     def __call__(self, path: Path) -> SubmissionReceipt:
-        from ...node.client.base.api_tokens import ask_node
+        from facechain.node.client.base.api_tokens import ask_node
 
         receipt = ask_node(self.target.api, self.target.data_dir, partial(self.submitter.submit, path=path))
         if self.until_final:
@@ -135,12 +142,12 @@ class RoundDelivery:
 
 def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes) -> None:
     """Refuse to generate a batch that would be withdrawn from the start, with its model or its training data."""
-    from ...consensus.enums_and_permissions import StageType
-    from ...gan.provenance_records import find_label
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.batch.provenance_stages import read_stage_list
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.withdrawn_models import check_planned_model
+    from facechain.consensus.enums_and_permissions import StageType
+    from facechain.gan.provenance_records import find_label
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.batch.provenance_stages import read_stage_list
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.withdrawn_models import check_planned_model
 
     records, statement = producer.source.stages, producer.description.options.model_statement
     stages = () if statement else read_stage_list([record.to_json() for record in records], "the model")
@@ -156,9 +163,9 @@ def check_model(producer: BatchProducer, target: SubmissionTarget, author: bytes
 
 def open_delivery(target: SubmissionTarget, key: str, options: DraftOptions, *, wait: int) -> RoundDelivery:
     """Return the function that registers a round's folder. The key's passphrase is asked for now, and only once."""
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.unattended import UnattendedSubmitter
-    from ...node.settings.data_dir import known_network
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.unattended import UnattendedSubmitter
+    from facechain.node.settings.data_dir import known_network
 
     network = known_network(target.data_dir)
     submitter = UnattendedSubmitter(
@@ -181,11 +188,11 @@ def run_rounds(
     verbose: bool = False,
 ) -> None:
     """Make batches in `out` until the schedule ends, and print a line for each."""
-    from ...gan.batch.only_copy import read_contents
-    from ...gan.batch.rounds import ProducerNode, RoundsFolder
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.submitting.deletion import FolderGuard
-    from ...node.client.submitting.outbox_pruning import OutboxPruner
+    from facechain.gan.batch.only_copy import read_contents
+    from facechain.gan.batch.rounds import ProducerNode, RoundsFolder
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.deletion import FolderGuard
+    from facechain.node.client.submitting.outbox_pruning import OutboxPruner
 
     fit_once = cache(producer.fit_clusters)  # it prints a note
     node = ProducerNode(

@@ -5,20 +5,20 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..common.generator_options import report_ingest_statistics
-from ..common.output import columns, emit, facts, say
-from ..common.progress import bars
+from facechain.cli.common.generator_options import report_ingest_statistics
+from facechain.cli.common.output import columns, emit, facts, say
+from facechain.cli.common.progress import bars
 
 if TYPE_CHECKING:
-    from ...gan.privacy.set_people import Separation
-    from ...gan.privacy.set_report import PeopleReport, SetReport
-    from ...gan.recognition.real_people import Share
-    from ...node.settings.data_dir import DataDir
+    from facechain.gan.privacy.set_people import Separation
+    from facechain.gan.privacy.set_report import PeopleReport, SetReport
+    from facechain.gan.recognition.real_people import Share
+    from facechain.node.settings.data_dir import DataDir
 
 
 def default_sheet(data_dir: "DataDir", images: Path) -> Path:
     """Return a place in the data directory for the sheet of the set `images`. Each set has its own."""
-    from ...gan.privacy.pair_sheet import FOLDER
+    from facechain.gan.privacy.pair_sheet import FOLDER
 
     place = hashlib.sha256(os.fsencode(images.resolve())).hexdigest()[:12]
     return data_dir.root / FOLDER / f"closest-pairs-{place}.png"
@@ -36,7 +36,7 @@ def check_set(
     as_json: bool,
 ) -> None:
     """Compare the set `images` with the real faces `data`, and print the report."""
-    from ...gan.privacy.set_report import open_comparison, open_set, report_on_set
+    from facechain.gan.privacy.set_report import open_comparison, open_set, report_on_set
 
     folder = open_set(images, data, sheet, folders_are_people=folders_are_people)
     for remark in folder.statistics.remarks:
@@ -106,7 +106,7 @@ def _verdict(report: "SetReport") -> str:
 
 
 def _people_lines(people: "PeopleReport") -> list[str]:
-    from ...gan.recognition.real_people import VERIFICATION_RATE
+    from facechain.gan.recognition.real_people import VERIFICATION_RATE
 
     def row(name: str, group: "Separation") -> tuple[str, ...]:
         return name, f"{group.people:,}", _share(group.same_person), _share(group.different_people)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from ..common.generator_options import (
+from facechain.cli.common.generator_options import (
     checkpoint_images_option,
     device_option,
     folders_are_people_option,
@@ -18,25 +18,33 @@ from ..common.generator_options import (
     show,
     training_holdout_option,
 )
-from ..common.options import LongNameOption, bundle_options, examples, file_option, json_option, path_option
-from ..common.output import say
-from ..common.progress import progress_bar
-from ..common.stop_signals import exit_code_of, stop_on_signals
-from ..errors import ExitCode
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.options import (
+    LongNameOption,
+    bundle_options,
+    examples,
+    file_option,
+    json_option,
+    path_option,
+)
+from facechain.cli.common.output import say
+from facechain.cli.common.progress import progress_bar
+from facechain.cli.common.stop_signals import exit_code_of, stop_on_signals
+from facechain.cli.errors import ExitCode
+from facechain.cli.help_pages import USUAL, SectionedCommand
+
 from .privacy_report import dp_options, made_private, with_privacy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from ...gan.data.datasets import FaceSet
-    from ...gan.device import Device
-    from ...gan.model.config import TrainingConfig
-    from ...gan.training.distributed import ProcessGroup
-    from ...gan.training.loop import Tick
-    from ...gan.training.resumed_settings import ResumedSettings
-    from ...gan.training.starting_weights import StartingWeights
-    from ...gan.training.train_generator import RunResult, TrainingRun
+    from facechain.gan.data.datasets import FaceSet
+    from facechain.gan.device import Device
+    from facechain.gan.model.config import TrainingConfig
+    from facechain.gan.training.distributed import ProcessGroup
+    from facechain.gan.training.loop import Tick
+    from facechain.gan.training.resumed_settings import ResumedSettings
+    from facechain.gan.training.starting_weights import StartingWeights
+    from facechain.gan.training.train_generator import RunResult, TrainingRun
 
 SETTINGS = (
     "preset",
@@ -78,8 +86,8 @@ class _RecipeOptions:
     dp_unit: str | None
 
     def config(self) -> "TrainingConfig":
-        from ...gan.data.identities import PeopleRule
-        from ...gan.model.presets import find_preset
+        from facechain.gan.data.identities import PeopleRule
+        from facechain.gan.model.presets import find_preset
 
         chosen = dataclasses.replace(find_preset(self.preset), seed=self.seed)
         if self.folders_are_people:
@@ -195,9 +203,9 @@ def train(
     then continues, on a CPU exactly as if it had not been interrupted. For several GPUs, start it as
     `torchrun --nproc-per-node 4 -m facechain.cli train …`.
     """
-    from ...gan.model.config import override
-    from ...gan.training.resumed_settings import read_resumed_settings
-    from ...gan.training.starting_weights import open_start
+    from facechain.gan.model.config import override
+    from facechain.gan.training.resumed_settings import read_resumed_settings
+    from facechain.gan.training.starting_weights import open_start
 
     weights = open_start(*start) if start else None
     own = read_resumed_settings(out) if resume and out is not None else None
@@ -213,7 +221,7 @@ def train(
     _check_weights(config)
     if data is None or out is None:
         raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
-    from ...gan.device import open_device
+    from facechain.gan.device import open_device
 
     with _group(out, device) as group:
         where = open_device(device, bf16=config.bf16, number=group.local_rank)
@@ -236,16 +244,16 @@ def _run_maker(
     resume: bool,
 ) -> "Callable[..., TrainingRun]":
     """Return the constructor of the run that `config` needs. A portrait generator's faces are labelled first."""
-    from ...gan.model.checkpoints import state_to_resume
-    from ...gan.model.config import Family
-    from ...gan.training.train_generator import TrainingRun
+    from facechain.gan.model.checkpoints import state_to_resume
+    from facechain.gan.model.config import Family
+    from facechain.gan.training.train_generator import TrainingRun
 
     options = {"config": config, "faces": faces, "device": device, "group": group, "resume": resume}
     if config.generator.family is not Family.PORTRAIT:
         return partial(TrainingRun, out, **options)  # type: ignore[arg-type]
-    from ...gan.model.vision_transformer import weights_file
-    from ...gan.portrait_training.run import PortraitRun, open_labels
-    from ...media.anonymization import open_detector
+    from facechain.gan.model.vision_transformer import weights_file
+    from facechain.gan.portrait_training.run import PortraitRun, open_labels
+    from facechain.media.anonymization import open_detector
 
     state_to_resume(out, resume=resume)  # a wrong --out is reported before minutes of labelling
     weights_file()  # and so is a download that fails
@@ -264,8 +272,8 @@ def _group(out: Path, device: str) -> "Iterator[ProcessGroup]":
 
     The first process (rank 0) also locks the output folder `out` against other training runs.
     """
-    from ...gan.training.distributed import open_group
-    from ...gan.training.run_lock import lock_run_folder
+    from facechain.gan.training.distributed import open_group
+    from facechain.gan.training.run_lock import lock_run_folder
 
     with open_group(cuda=device != "cpu") as group, lock_run_folder(out) if group.leads else nullcontext():
         yield group
@@ -337,18 +345,18 @@ def _check_weights(config: "TrainingConfig") -> None:
 def _print_plan(config: "TrainingConfig") -> None:
     import json
 
-    from ...gan.model.config import to_json
-    from ...gan.model.training_cost_estimate import training_cost
+    from facechain.gan.model.config import to_json
+    from facechain.gan.model.training_cost_estimate import training_cost
 
     click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
 
 
 def _announce(run: "TrainingRun", faces: "FaceSet") -> tuple[str, ...]:
     """Describe the run on stderr before it starts, and return the warnings that were printed."""
-    from ...gan.model.config import Family
-    from ...gan.model.networks import parameter_count
-    from ...gan.model.presets import deviations
-    from ...gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
+    from facechain.gan.model.config import Family
+    from facechain.gan.model.networks import parameter_count
+    from facechain.gan.model.presets import deviations
+    from facechain.gan.privacy.dataset_warnings_before_training import data_warnings, later_steps
 
     trainer, preset = run.trainer, run.config.preset
     say(
@@ -396,7 +404,7 @@ def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
 
 
 def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:
-    from ...gan.metrics.record_run_quality import assess_run
+    from facechain.gan.metrics.record_run_quality import assess_run
 
     with progress_bar(None, "evaluate") as advance:
         return assess_run(run, count=count, on_images=advance)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import click
 
-from ..common.generator_options import show
-from ..common.options import examples, file_option, folder_option, json_option
-from ..common.output import say
+from facechain.cli.common.generator_options import show
+from facechain.cli.common.options import examples, file_option, folder_option, json_option
+from facechain.cli.common.output import say
 
 
 @click.command(
@@ -73,8 +73,8 @@ def train_anonymizer(
     The default run takes about three and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
     checkpoint, and samples.png shows the progress.
     """
-    from ...gan.anonymizer_training import train_and_export
-    from ...media.anonymization import open_detector
+    from facechain.gan.anonymizer_training import train_and_export
+    from facechain.media.anonymization import open_detector
 
     def progress(done: int, losses: Mapping[str, float]) -> None:
         figures = ", ".join(f"{name} {loss:.3f}" for name, loss in losses.items())

@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.audit_one_image import run_audit
-from ..common.options import LongNameOption, examples
-from ..common.regeneration import (
+from facechain.cli.common.audit_one_image import run_audit
+from facechain.cli.common.options import LongNameOption, examples
+from facechain.cli.common.regeneration import (
     describe_regeneration,
     explain_difference,
     regenerate_registered,
     regeneration_options,
 )
-from ..common.submit_statement import Signing, statement_options
-from ..errors import CheckFailedError
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.submit_statement import Signing, statement_options
+from facechain.cli.errors import CheckFailedError
+from facechain.cli.help_pages import USUAL, SectionedCommand
 
 if TYPE_CHECKING:
-    from ..common.regeneration import RegenerationOptions
+    from facechain.cli.common.regeneration import RegenerationOptions
 
 
 @click.command(
@@ -60,8 +60,8 @@ def attest(*, image: Path, claim: int, note: str, means: RegenerationOptions, si
     model for that, unless it is built in. Only an exact match is attested. An attestation with the key that
     registered the batch proves nothing new, and audits say so.
     """
-    from ...consensus.enums_and_permissions import Kind
-    from ...node.client.auditing.image.attest_reproduction import draft_attestation
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.node.client.auditing.image.attest_reproduction import draft_attestation
 
     audit = run_audit(str(image), trust_network=None, api=signing.api, data_dir=signing.data_dir)
     provenance, payload = draft_attestation(audit, claim=claim, note=note)

@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.client.auditing.data_set.subjects import may_be_batch
-from ..common.audit_one_image import run_audit
-from ..common.options import (
+from facechain.cli.common.audit_one_image import run_audit
+from facechain.cli.common.options import (
     LongNameOption,
     api_option,
     data_dir_option,
@@ -20,22 +19,24 @@ from ..common.options import (
     network_option,
     verbose_option,
 )
-from ..common.output import emit_report
-from ..common.regeneration import (
+from facechain.cli.common.output import emit_report
+from facechain.cli.common.regeneration import (
     regenerate_choice,
     regenerate_flags,
     regeneration_options,
     regeneration_policy,
 )
-from ..common.saved_proof import write_proof
-from ..help_pages import USUAL, SectionedCommand
-from ..output_formatting.audit import audit_json, audit_lines
+from facechain.cli.common.saved_proof import write_proof
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.audit import audit_json, audit_lines
+from facechain.node.client.auditing.data_set.subjects import may_be_batch
+
 from .audit_many import AuditRun, is_many
 from .audit_output import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
-    from ..common.regeneration import RegenerationOptions
+    from facechain.cli.common.regeneration import RegenerationOptions
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(

@@ -12,28 +12,29 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from ...media.dataset.link import is_web_address
-from ...node.client.auditing.data_set.audit_options import AuditListener
-from ...node.client.auditing.data_set.subjects import BatchIds, may_be_batch, names_batch
-from ...node.client.base.errors import NotFoundError, UnreachableError
-from ...node.client.base.hash_parsing import hash_unless_file, parse_short_id
-from ..common.audit_one_image import network_and_trust_store
-from ..common.output import say
-from ..common.progress import bars
-from ..common.saved_proof import write_proof
-from ..common.trusted_network import is_api_named, trusted_network
-from ..errors import ExitCode, UsageError
+from facechain.cli.common.audit_one_image import network_and_trust_store
+from facechain.cli.common.output import say
+from facechain.cli.common.progress import bars
+from facechain.cli.common.saved_proof import write_proof
+from facechain.cli.common.trusted_network import is_api_named, trusted_network
+from facechain.cli.errors import ExitCode, UsageError
+from facechain.media.dataset.link import is_web_address
+from facechain.node.client.auditing.data_set.audit_options import AuditListener
+from facechain.node.client.auditing.data_set.subjects import BatchIds, may_be_batch, names_batch
+from facechain.node.client.base.errors import NotFoundError, UnreachableError
+from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
+
 from .audit_output import AuditOutput
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...node.client.auditing.data_set.auditor import Auditor
-    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
-    from ...node.client.auditing.image.audit import Audit
-    from ...node.client.auditing.image.regenerator import RegenerationPolicy
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.auditing.data_set.auditor import Auditor
+    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
 
 ResultT = TypeVar("ResultT")
 
@@ -52,7 +53,7 @@ LIST_BYTES_MAX: Final = 2**27
 
 def is_many(subjects: Sequence[str]) -> bool:
     """Return whether the arguments can name several images: more than one argument, `-`, or a data set."""
-    from ...media.dataset.forms import holds_many
+    from facechain.media.dataset.forms import holds_many
 
     return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
 
@@ -74,7 +75,7 @@ class AuditRun:
 
     def regenerate(self, audit: Audit) -> Audit:
         """Generate the image of a single audit again."""
-        from ...node.client.auditing.image.regenerator import regenerate_one
+        from facechain.node.client.auditing.image.regenerator import regenerate_one
 
         return self._ask(lambda client: regenerate_one(client, audit, self.policy))
 
@@ -90,7 +91,7 @@ class AuditRun:
         return None if digest is None else self._ask(lambda client: self._find_batch(client, digest))
 
     async def _find_batch(self, client: NodeApi, digest: bytes) -> RegisteredBatch | None:
-        from ...node.client.auditing.data_set.batch_download import BatchPruned
+        from facechain.node.client.auditing.data_set.batch_download import BatchPruned
 
         try:
             return await self._batches.find(self._auditor(client, AuditListener()), digest)
@@ -101,8 +102,8 @@ class AuditRun:
 
     def audit(self, subjects: Sequence[str], *, out: Path | None, proof: Path | None) -> int:
         """Audit batches and data sets as wholes and other images one by one, and return the most severe exit code."""
-        from ...media.dataset.forms import holds_many
-        from ..output_formatting.audit_file import open_audit_file
+        from facechain.cli.output_formatting.audit_file import open_audit_file
+        from facechain.media.dataset.forms import holds_many
 
         regenerate = bool(self.policy.regenerate)
         with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:
@@ -179,8 +180,8 @@ class AuditRun:
         return NextCommands(api=self.api, trust_network=self.trust_network, data_dir=self.data_dir)
 
     def _auditor(self, client: NodeApi, listener: AuditListener) -> Auditor:
-        from ...node.client.auditing.data_set.auditor import Auditor
-        from ...node.client.auditing.trust.node_and_network import NodeAndNetwork
+        from facechain.node.client.auditing.data_set.auditor import Auditor
+        from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 
         trust = NodeAndNetwork(
             client=client,
@@ -214,8 +215,8 @@ class AuditRun:
 
     def _audit_named(self, subject: str, output: AuditOutput, *, is_alone: bool) -> BatchAudit | None:
         """Audit a batch by its link or id. Return None for an id that the node cannot show, as for any unknown hash."""
-        from ...node.client.auditing.data_set.batch_download import BatchPruned
-        from ...node.client.base.links import read_link
+        from facechain.node.client.auditing.data_set.batch_download import BatchPruned
+        from facechain.node.client.base.links import read_link
 
         given = read_link(subject) if is_web_address(subject) else subject
         is_cut_hash = len(parse_short_id(subject) or "") >= CUT_HASH_DIGITS
@@ -246,9 +247,9 @@ class AuditRun:
 
     def _audit_data_set(self, path: Path, output: AuditOutput, *, is_only: bool) -> DataSetAudit | None:
         """Audit a folder, archive or table. One that cannot be read gets a line, so that the other subjects go on."""
-        from ...media.files.image_finder import is_folder_or_archive
-        from ...node.client.auditing.image.bulk_audit import Audited
-        from ...node.client.batch.batch_rejection import BatchRejected
+        from facechain.media.files.image_finder import is_folder_or_archive
+        from facechain.node.client.auditing.image.bulk_audit import Audited
+        from facechain.node.client.batch.batch_rejection import BatchRejected
 
         try:
             found = self._run(lambda auditor: auditor.audit_data_set(path), output, prints_every_image=False)
@@ -262,9 +263,9 @@ class AuditRun:
 
     def _audit_images(self, given: Sequence[Path | str], output: AuditOutput) -> None:
         """Audit image files and hashes, and then the batches whose ids were among the hashes."""
-        from ...node.client.auditing.image.bulk_audit import audit_each
-        from ...node.client.auditing.image.bulk_inputs import each_input
-        from ...node.client.auditing.image.regenerator import regenerate_each
+        from facechain.node.client.auditing.image.bulk_audit import audit_each
+        from facechain.node.client.auditing.image.bulk_inputs import each_input
+        from facechain.node.client.auditing.image.regenerator import regenerate_each
 
         remaining = [item for item in each_input(given) if not output.has_result(item.name)]
         if not remaining:
@@ -292,7 +293,7 @@ class AuditRun:
             self._audit_id(batch, output)
 
     def _ask(self, question: Callable[[NodeApi], Awaitable[ResultT]]) -> ResultT:
-        from ...node.client.base.api_tokens import ask_node
+        from facechain.node.client.base.api_tokens import ask_node
 
         return ask_node(self.api, self.data_dir, question)
 
@@ -317,7 +318,7 @@ def _checksum_in(line: str) -> str | None:
 
 def _read_list() -> list[str]:
     """Return the lines of standard input, accepting Windows encodings. Raises UsageError for binary or huge input."""
-    from ...node.settings.text_files import decode_text
+    from facechain.node.settings.text_files import decode_text
 
     data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
     if len(data) > LIST_BYTES_MAX:

@@ -10,11 +10,9 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import click
 
-from ...node.client.auditing.data_set.audit_options import AuditListener
-from ...node.client.auditing.data_set.results import most_severe_code
-from ..common.output import emit, emit_report, say, say_left_out, show
-from ..errors import ExitCode, UsageError
-from ..output_formatting.bulk_audit_lines import (
+from facechain.cli.common.output import emit, emit_report, say, say_left_out, show
+from facechain.cli.errors import ExitCode, UsageError
+from facechain.cli.output_formatting.bulk_audit_lines import (
     FOLDER_EXACT,
     RegenerationCounts,
     ResultRow,
@@ -24,16 +22,19 @@ from ..output_formatting.bulk_audit_lines import (
     summary_line,
     text_line,
 )
+from facechain.node.client.auditing.data_set.audit_options import AuditListener
+from facechain.node.client.auditing.data_set.results import most_severe_code
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...media.dataset.reader import Contents
-    from ...node.client.auditing.data_set.results import BatchAudit, DataSetAudit
-    from ...node.client.auditing.image.bulk_audit import Audited
-    from ...node.client.auditing.trust.fetched_batches import BatchSource
-    from ..output_formatting.audit_file import AuditFile
+    from facechain.cli.output_formatting.audit_file import AuditFile
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.auditing.data_set.results import BatchAudit, DataSetAudit
+    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+
     from .next_commands import NextCommands
 
 subset_option = click.option(
@@ -73,7 +74,7 @@ class AuditOutput(AuditListener):
         exact: bool = False,
         verbose: bool = False,
     ) -> None:
-        from ..output_formatting.verified_files import VerifiedFiles
+        from facechain.cli.output_formatting.verified_files import VerifiedFiles
 
         """With `regenerate`, a saved result counts only if its image was generated again. `exact` is --exact."""
         super().__init__()
@@ -126,8 +127,8 @@ class AuditOutput(AuditListener):
         self._commands.note_proof(batch, name)
 
     def start(self, contents: Contents, *, is_plain: bool) -> None:
-        from ...node.client.auditing.data_set.exact_folder import why_other_entries
-        from ..output_formatting.data_set_statements import cause_rows
+        from facechain.cli.output_formatting.data_set_statements import cause_rows
+        from facechain.node.client.auditing.data_set.exact_folder import why_other_entries
 
         if is_plain and self.refuses_plain_folder is not None:
             raise self.refuses_plain_folder
@@ -201,14 +202,14 @@ class AuditOutput(AuditListener):
 
     def batch(self, found: BatchAudit) -> None:
         """Print the report on a batch."""
-        from ...media.files.image_finder import SHOWN_MAX
-        from ..output_formatting.batch_audit import (
+        from facechain.cli.output_formatting.batch_audit import (
             batch_json,
             batch_lines,
             brief_batch_lines,
             is_plain_success,
         )
-        from ..output_formatting.data_set_statements import names_text
+        from facechain.cli.output_formatting.data_set_statements import names_text
+        from facechain.media.files.image_finder import SHOWN_MAX
 
         self.release(is_exact=found.is_exact)
         self._exact = found.is_exact and self._exact is not False
@@ -229,7 +230,7 @@ class AuditOutput(AuditListener):
 
     def end_data_set(self, found: DataSetAudit) -> None:
         """Print the report on a data set's loose images, and cancel the saved faults of files that are gone."""
-        from ..output_formatting.loose_audit import (
+        from facechain.cli.output_formatting.loose_audit import (
             brief_loose_lines,
             is_plain_success,
             loose_json,

@@ -8,19 +8,25 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
-from ..common.output import emit_report, notes_at_end, say, say_left_out, show
-from ..common.progress import bars
-from ..common.regeneration import regenerate_choice, regenerate_flags
-from ..common.trusted_certificate_options import trust_lists_option
-from ..common.trusted_network import node_client
-from ..common.watermark_options import trustmark_models_option
-from ..help_pages import USUAL, SectionedCommand
+from facechain.cli.common.options import (
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    trust_network_option,
+)
+from facechain.cli.common.output import emit_report, notes_at_end, say, say_left_out, show
+from facechain.cli.common.progress import bars
+from facechain.cli.common.regeneration import regenerate_choice, regenerate_flags
+from facechain.cli.common.trusted_certificate_options import trust_lists_option
+from facechain.cli.common.trusted_network import node_client
+from facechain.cli.common.watermark_options import trustmark_models_option
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
 if TYPE_CHECKING:
-    from ...media.marks.facts.trust_lists import TrustLists
-    from ...node.settings.data_dir import DataDir
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -79,17 +85,17 @@ def detect(
     a copy of such an image, one that contains or resembles it, or one that its registered model does not give, 3 wrong usage, 4 the file has no mark and no node
     answers, 7 withdrawn or disputed, 8 inconclusive.
     """
-    from ...media.files.image_finder import is_folder_or_archive
-    from ...media.system.install_hints import install_hint
-    from ...media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
-    from ..output_formatting.bulk_audit_lines import RegenerationCounts
-    from ..output_formatting.detection import (
+    from facechain.cli.output_formatting.bulk_audit_lines import RegenerationCounts
+    from facechain.cli.output_formatting.detection import (
         detection_json,
         detection_lines,
         detection_row,
         detection_summary,
         without_details,
     )
+    from facechain.media.files.image_finder import is_folder_or_archive
+    from facechain.media.system.install_hints import install_hint
+    from facechain.media.verdict.combine_signals import SIGNATURE_NOT_CHECKED
 
     is_one = len(pictures) == 1 and not is_folder_or_archive(pictures[0])
     results, counts, lacks_extra = [], RegenerationCounts(), False

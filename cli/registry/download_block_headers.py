@@ -7,13 +7,20 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.auditing.trust.header_chain import HeaderChain, sync_headers
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, file_option, json_option
-from ..common.output import emit, facts, say
-from ..common.trusted_network import trusted_network
+from facechain.cli.common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+)
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.trusted_network import trusted_network
+from facechain.node.client.auditing.trust.header_chain import HeaderChain, sync_headers
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.group()
@@ -53,7 +60,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
     with more work is kept.
     """
-    from ...node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.api_tokens import ask_node
 
     trusted = trusted_network(network, data_dir)
     chain = ask_node(

@@ -6,9 +6,15 @@ from functools import cache
 
 import click
 
-from ..common.options import examples
-from ..common.output import emit, say
-from ..common.submit_statement import Signing, force_option, receipt_json, receipt_lines, statement_options
+from facechain.cli.common.options import examples
+from facechain.cli.common.output import emit, say
+from facechain.cli.common.submit_statement import (
+    Signing,
+    force_option,
+    receipt_json,
+    receipt_lines,
+    statement_options,
+)
 
 
 @click.command(
@@ -34,10 +40,10 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
     An image that still waits in the outbox of the data directory is never uploaded. It is registered all the
     same, and the erasure request is sent with it.
     """
-    from ...node.client.marking.manage_queued_images import queued_images
-    from ...node.client.submitting import erasure
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.shared_images import LossGuard
+    from facechain.node.client.marking.manage_queued_images import queued_images
+    from facechain.node.client.submitting import erasure
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.shared_images import LossGuard
 
     if attachments:
         _erase_attachments(target, signing)
@@ -82,8 +88,8 @@ def erase(*, target: str, signing: Signing, attachments: bool = False, force: bo
 
 
 def _erase_attachments(target: str, signing: Signing) -> None:
-    from ...node.client.submitting.attachment_erasure import erase_attachments
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.attachment_erasure import erase_attachments
+    from facechain.node.client.submitting.outbox import Outbox
 
     wanted, author = signing.read_target(target), signing.author()
     status = signing.ask(

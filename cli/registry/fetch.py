@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.system.command_lines import join_words
-from ..common.options import (
+from facechain.cli.common.options import (
     LongNameOption,
     api_option,
     data_dir_option,
@@ -20,16 +19,17 @@ from ..common.options import (
     json_option,
     trust_network_option,
 )
-from ..common.output import emit, facts, plain, say, say_command
-from ..common.progress import bars
-from ..common.trusted_network import is_api_named, named_network, node_client
-from ..errors import UsageError
-from ..output_formatting.short_texts import author_text, newer_version_lines
-from ..terminal_text import wrapped
+from facechain.cli.common.output import emit, facts, plain, say, say_command
+from facechain.cli.common.progress import bars
+from facechain.cli.common.trusted_network import is_api_named, named_network, node_client
+from facechain.cli.errors import UsageError
+from facechain.cli.output_formatting.short_texts import author_text, newer_version_lines
+from facechain.cli.terminal_text import wrapped
+from facechain.media.system.command_lines import join_words
 
 if TYPE_CHECKING:
-    from ...node.client.fetching.results import FetchedBatch
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.fetching.results import FetchedBatch
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -100,10 +100,10 @@ def fetch(
     The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
-    from ...media.dataset.link import is_web_address
-    from ...node.client.base.links import read_link
-    from ...node.client.base.node_url import without_credentials
-    from ...node.client.fetching.fetch import restore_batch
+    from facechain.media.dataset.link import is_web_address
+    from facechain.node.client.base.links import read_link
+    from facechain.node.client.base.node_url import without_credentials
+    from facechain.node.client.fetching.fetch import restore_batch
 
     if include_model and proof is not None:
         raise UsageError(
@@ -170,7 +170,7 @@ def _say_limits(fetched: FetchedBatch, *, is_offline: bool) -> None:
 
 
 def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[str]:
-    from ..output_formatting.data_set_statements import ONLY_FROM_LINK
+    from facechain.cli.output_formatting.data_set_statements import ONLY_FROM_LINK
 
     absent = list(_absent_images(fetched, is_offline=is_offline))
     if fetched.model_file is not None:
@@ -190,7 +190,7 @@ def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[st
 
 
 def _headline(fetched: FetchedBatch) -> str:
-    from ...consensus.audit.combine_registrations import Result
+    from facechain.consensus.audit.combine_registrations import Result
 
     state = "FETCHED" if fetched.is_complete else "INCOMPLETE"
     if fetched.failed or fetched.registration is not Result.VERIFIED:
@@ -236,7 +236,7 @@ def _facts(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, ob
 
 
 def _absent_images(fetched: FetchedBatch, *, is_offline: bool) -> Iterator[tuple[str, object]]:
-    from ...media.files.image_finder import join_names
+    from facechain.media.files.image_finder import join_names
 
     for name, images in (("withdrawn", fetched.withdrawn), ("erased", fetched.erased)):
         if images:

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from ...media.dataset.link import is_web_address
-from ...media.system.command_lines import join_words
-from ...node.client.base.node_url import without_credentials
-from ..common.options import api_option, data_dir_option, examples, is_typed, json_option
-from ..common.output import emit, say, say_command
-from ..common.trusted_network import node_client, trusted_network
-from ..output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
+from facechain.cli.common.options import api_option, data_dir_option, examples, is_typed, json_option
+from facechain.cli.common.output import emit, say, say_command
+from facechain.cli.common.trusted_network import node_client, trusted_network
+from facechain.cli.output_formatting.data_set_list import data_set_lines, data_set_paragraphs, fetch_argument
+from facechain.media.dataset.link import is_web_address
+from facechain.media.system.command_lines import join_words
+from facechain.node.client.base.node_url import without_credentials
 
 if TYPE_CHECKING:
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 
 @click.command(

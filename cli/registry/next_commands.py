@@ -8,18 +8,18 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...media.dataset.link import BatchLink
-from ...media.system.command_lines import in_turn, join_words
-from ...node.client.base.node_url import base_url, without_credentials
-from ..common.options import is_typed
-from ..common.trusted_network import is_api_named, trusted_network
-from ..common.unused_names import unused_name
+from facechain.cli.common.options import is_typed
+from facechain.cli.common.trusted_network import is_api_named, trusted_network
+from facechain.cli.common.unused_names import unused_name
+from facechain.media.dataset.link import BatchLink
+from facechain.media.system.command_lines import in_turn, join_words
+from facechain.node.client.base.node_url import base_url, without_credentials
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import RegisteredBatch
-    from ...node.client.auditing.image.bulk_audit import Audited
-    from ...node.client.auditing.trust.fetched_batches import BatchSource
-    from ...node.settings.data_dir import DataDir
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+    from facechain.node.settings.data_dir import DataDir
 
 
 @dataclass(slots=True, kw_only=True)
@@ -52,8 +52,8 @@ class NextCommands:
 
     def fetch_exact(self, batch: RegisteredBatch, source: BatchSource | None, path: Path) -> str | None:
         """Return the command that writes an exact folder of the batch in `path`, or None if none can."""
-        from ...consensus.withhold_or_erase_requests import Publication
-        from ...node.client.auditing.data_set.label_comparison import ChainLabels
+        from facechain.consensus.withhold_or_erase_requests import Publication
+        from facechain.node.client.auditing.data_set.label_comparison import ChainLabels
 
         if any(
             part.provenance.publication is not Publication.PUBLISHED or not part.seed for part in batch.parts
@@ -81,8 +81,8 @@ class NextCommands:
 
         While a node answers, only the proofs of batches that were fetched from other networks can tell more.
         """
-        from ...node.client.auditing.data_set.fetched_proofs import proofs_for
-        from ...node.client.auditing.trust.fetched_batches import FetchedBatches
+        from facechain.node.client.auditing.data_set.fetched_proofs import proofs_for
+        from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
 
         fetched, path = FetchedBatches(self.data_dir.fetched), Path(subject)
         own = None if is_node_gone else trusted_network(self.trust_network, self.data_dir)

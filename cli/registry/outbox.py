@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.base.hash_parsing import parse_hash
-from ..common.options import data_dir_option, examples, json_option
-from ..common.output import columns, emit, facts, plain, say
-from ..errors import CheckFailedError, NotFoundError
+from facechain.cli.common.options import data_dir_option, examples, json_option
+from facechain.cli.common.output import columns, emit, facts, plain, say
+from facechain.cli.errors import CheckFailedError, NotFoundError
+from facechain.node.client.base.hash_parsing import parse_hash
 
 if TYPE_CHECKING:
-    from ...node.client.marking.manage_queued_images import Backlog
-    from ...node.client.submitting.outbox import OutboxBatch
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.marking.manage_queued_images import Backlog
+    from facechain.node.client.submitting.outbox import OutboxBatch
+    from facechain.node.settings.data_dir import DataDir
 
 _DIGITS_SHOWN = 12
 _UNSENT = "unsent-"
@@ -35,8 +35,8 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 
     `fetch`, `audit` and `retract` accept the ID of a batch that is in a block.
     """
-    from ...node.client.marking.manage_queued_images import backlogs
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.node.client.marking.manage_queued_images import backlogs
+    from facechain.node.client.submitting.outbox import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]
     content += [row for backlog in backlogs(data_dir.root) for row in _marking_rows(backlog)]
@@ -77,8 +77,8 @@ def drop(*, batch: str, data_dir: DataDir) -> None:
     stage that the refusal names only if the reason does not apply to new images. The next batch then registers it
     anew, and earlier images stay withdrawn.
     """
-    from ...node.client.marking.manage_queued_images import forget_stage
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.node.client.marking.manage_queued_images import forget_stage
+    from facechain.node.client.submitting.outbox import Outbox
 
     if (stage := parse_hash(batch)) is not None and forget_stage(Outbox.of(data_dir), stage):
         say(f"dropped stage {stage.hex()}; the next batch that needs it registers it anew")
@@ -151,10 +151,10 @@ def _is_named(group: OutboxBatch, start: str) -> bool:
 
 
 def _find(data_dir: DataDir, batch: str) -> OutboxBatch:
-    from ...media.dataset.link import is_web_address
-    from ...node.client.base.links import read_link
-    from ...node.client.marking.queue import keys_with_backlog
-    from ...node.client.submitting.outbox import Outbox
+    from facechain.media.dataset.link import is_web_address
+    from facechain.node.client.base.links import read_link
+    from facechain.node.client.marking.queue import keys_with_backlog
+    from facechain.node.client.submitting.outbox import Outbox
 
     groups, start = tuple(Outbox.of(data_dir).groups()), batch.lower().removeprefix(_UNSENT)
     if is_web_address(batch):

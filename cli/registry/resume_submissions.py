@@ -6,21 +6,21 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
-from ..common.final_wait import Wait, await_final
-from ..common.key_files_and_passphrases import ledger_key_info
-from ..common.output import emit, say, say_detail
-from ..common.progress import bars
-from ..common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
-from ..errors import CommandError, UsageError, describe
-from ..output_formatting.submission import receipt_lines
+from facechain.cli.common.final_wait import Wait, await_final
+from facechain.cli.common.key_files_and_passphrases import ledger_key_info
+from facechain.cli.common.output import emit, say, say_detail
+from facechain.cli.common.progress import bars
+from facechain.cli.common.submit_image_batch import SubmissionReporter, SubmissionTarget, open_author
+from facechain.cli.errors import CommandError, UsageError, describe
+from facechain.cli.output_formatting.submission import receipt_lines
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ...consensus.base.signing import LedgerKey
-    from ...node.client.base.low_level_client import NodeApi
-    from ...node.client.marking.manage_queued_images import Backlog
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.marking.manage_queued_images import Backlog
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
 
 
 def resume_all(
@@ -31,10 +31,10 @@ def resume_all(
     These are batches whose submission was interrupted, and images that a program marked as AI-generated and
     queued for registration. If one fails, the rest are still tried, and then the first error is raised.
     """
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.marking.manage_queued_images import backlogs
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.submitter import resume_batches
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.marking.manage_queued_images import backlogs
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.submitter import resume_batches
 
     is_final, wait = wait is Wait.FINAL, int(wait)
     receipts: list[SubmissionReceipt] = []
@@ -96,11 +96,11 @@ async def _send_marked(
     else from the data directory, and is decrypted only if something must be signed. Returns the public key
     and the number of images, as JSON.
     """
-    from ...node.client.marking.manage_queued_images import deliver_backlog
-    from ...node.client.marking.queue_delivery import QueueKey
-    from ...node.client.submitting.key_rotation_lookup import successors
-    from ...node.keys.keystore import Keystore
-    from ...node.settings.data_dir import known_network
+    from facechain.node.client.marking.manage_queued_images import deliver_backlog
+    from facechain.node.client.marking.queue_delivery import QueueKey
+    from facechain.node.client.submitting.key_rotation_lookup import successors
+    from facechain.node.keys.keystore import Keystore
+    from facechain.node.settings.data_dir import known_network
 
     names = {
         _public_key(target, name): name
@@ -125,7 +125,7 @@ async def _send_marked(
 
 def _public_key(target: SubmissionTarget, name: str | None) -> bytes | None:
     """Return the public key of the signing key with this name or path, or None if it cannot be read."""
-    from ...node.keys.keystore import KeystoreError
+    from facechain.node.keys.keystore import KeystoreError
 
     with suppress(KeystoreError):
         return None if name is None else ledger_key_info(target.data_dir, name).public

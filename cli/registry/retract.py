@@ -11,12 +11,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.client.base.hash_parsing import parse_hash, parse_short_id
-from ..common.key_files_and_passphrases import ledger_key_info
-from ..common.options import LongNameOption, examples
-from ..common.output import emit, say
-from ..common.progress import bars
-from ..common.submit_statement import (
+from facechain.cli.common.key_files_and_passphrases import ledger_key_info
+from facechain.cli.common.options import LongNameOption, examples
+from facechain.cli.common.output import emit, say
+from facechain.cli.common.progress import bars
+from facechain.cli.common.submit_statement import (
     Signing,
     force_option,
     read_target,
@@ -24,9 +23,10 @@ from ..common.submit_statement import (
     receipt_lines,
     statement_options,
 )
+from facechain.node.client.base.hash_parsing import parse_hash, parse_short_id
 
 if TYPE_CHECKING:
-    from ...node.client.submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
 
 
 @click.command(
@@ -58,10 +58,10 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing, f
 
     Later batches with the same images lose them too. Those of the same author are named first.
     """
-    from ...node.client.submitting.attachment_erasure import attachment_warnings
-    from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.retraction import plan_retractions, send_retractions
-    from ...node.client.submitting.shared_images import LossGuard
+    from facechain.node.client.submitting.attachment_erasure import attachment_warnings
+    from facechain.node.client.submitting.outbox import Outbox
+    from facechain.node.client.submitting.retraction import plan_retractions, send_retractions
+    from facechain.node.client.submitting.shared_images import LossGuard
 
     wanted, public = _read_target(target, signing), ledger_key_info(signing.data_dir, signing.key).public
     outbox, wait = Outbox.of(signing.data_dir), signing.wait
@@ -90,7 +90,7 @@ def retract(*, target: str, record: int | None, reason: str, signing: Signing, f
 
 def _read_target(text: str, signing: Signing) -> WithdrawalTarget:
     """Read TARGET. The node completes the start of a batch's id."""
-    from ...node.client.base.links import read_batch_id
+    from facechain.node.client.base.links import read_batch_id
 
     if parse_hash(text) is not None or parse_short_id(text) is None or Path(text).exists():
         return signing.read_target(text)

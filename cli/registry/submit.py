@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, TypedDict
 
 import click
 
-from ...consensus.base.exit_codes import ReportedError
-from ..common.declared_model_options import model_options
-from ..common.final_wait import Wait, await_final, final_wait_options
-from ..common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
-from ..common.options import (
+from facechain.cli.common.declared_model_options import model_options
+from facechain.cli.common.final_wait import Wait, await_final, final_wait_options
+from facechain.cli.common.key_files_and_passphrases import default_key, ledger_key_info, usual_key
+from facechain.cli.common.options import (
     ListOption,
     LongNameOption,
     api_option,
@@ -24,26 +23,28 @@ from ..common.options import (
     passphrase_file_option,
     path_option,
 )
-from ..common.output import emit, facts, plain, say
-from ..common.progress import bars
-from ..common.submit_image_batch import (
+from facechain.cli.common.output import emit, facts, plain, say
+from facechain.cli.common.progress import bars
+from facechain.cli.common.submit_image_batch import (
     SubmissionTarget,
     read_folder,
     read_predecessor,
     submit_batch_folder,
     target_options,
 )
-from ..common.submit_options import replaces_option, title_option, verbose_receipt_option
-from ..errors import CommandError, UsageError
-from ..help_pages import USUAL, SectionedCommand
-from ..output_formatting.submission import public_folder_rows, receipt_lines
+from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
+from facechain.cli.errors import CommandError, UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines
+from facechain.consensus.base.exit_codes import ReportedError
+
 from .resume_submissions import resume_all
 
 if TYPE_CHECKING:
-    from ...consensus.params import Genesis
-    from ...media.marks.generator_model import Model
-    from ...node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
-    from ...node.client.submitting.planning import BatchPlan, DraftOptions
+    from facechain.consensus.params import Genesis
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from facechain.node.client.submitting.planning import BatchPlan, DraftOptions
 
 
 @click.command(
@@ -235,7 +236,7 @@ def _check_mode(
     replaces: str | None,
 ) -> None:
     """Require exactly one of --batch and --resume, and reject the options that do not go together."""
-    from ...node.client.submitting.planning import check_folder_is_public
+    from facechain.node.client.submitting.planning import check_folder_is_public
 
     check_folder_is_public(
         publish_folder=reading["publish_folder"], is_withheld=options["private"] or options["unpublished"]
@@ -265,10 +266,10 @@ def _check_mode(
 def _plan(
     batch: Path, key: str | None, target: SubmissionTarget, options: DraftOptions, reading: _Reading
 ) -> BatchPlan:
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.client.base.asyncio_bridge import run_offline
-    from ...node.client.submitting.daily_quota import dry_run_warnings
-    from ...node.client.submitting.planning import draft_batch, plan_batch
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.asyncio_bridge import run_offline
+    from facechain.node.client.submitting.daily_quota import dry_run_warnings
+    from facechain.node.client.submitting.planning import draft_batch, plan_batch
 
     with bars() as progress:
         folder = read_folder(batch, progress, **reading)
@@ -315,8 +316,8 @@ def _emit_plan(plan: BatchPlan, *, is_uploaded: bool, as_json: bool) -> None:
 
 
 def _genesis(target: SubmissionTarget) -> Genesis:
-    from ...node.client.base.api_tokens import ask_node
-    from ...node.settings.genesis_file import read_genesis
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.settings.genesis_file import read_genesis
 
     try:
         return read_genesis(target.data_dir.genesis_file)

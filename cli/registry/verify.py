@@ -9,10 +9,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...node.client.auditing.image.audit import Audit, Result
-from ...node.client.auditing.trust.trust_store import trust_store
-from ..common.hexadecimal import read_hash
-from ..common.options import (
+from facechain.cli.common.hexadecimal import read_hash
+from facechain.cli.common.options import (
     ListOption,
     LongNameOption,
     data_dir_option,
@@ -22,27 +20,30 @@ from ..common.options import (
     network_option,
     verbose_option,
 )
-from ..common.output import emit_report
-from ..common.progress import bars
-from ..common.regeneration import (
+from facechain.cli.common.output import emit_report
+from facechain.cli.common.progress import bars
+from facechain.cli.common.regeneration import (
     RegenerationOptions,
     regenerate_choice,
     regenerate_flags,
     regeneration_options,
     regeneration_policy,
 )
-from ..common.trusted_network import trusted_network
-from ..errors import UsageError
-from ..help_pages import USUAL, SectionedCommand
-from ..output_formatting.absence_proof import absence_json, absence_lines
-from ..output_formatting.audit import audit_lines, claim_json, judgement_json
-from ..output_formatting.evidence_checks import other_image_lines
+from facechain.cli.common.trusted_network import trusted_network
+from facechain.cli.errors import UsageError
+from facechain.cli.help_pages import USUAL, SectionedCommand
+from facechain.cli.output_formatting.absence_proof import absence_json, absence_lines
+from facechain.cli.output_formatting.audit import audit_lines, claim_json, judgement_json
+from facechain.cli.output_formatting.evidence_checks import other_image_lines
+from facechain.node.client.auditing.image.audit import Audit, Result
+from facechain.node.client.auditing.trust.trust_store import trust_store
+
 from .audit_output import AuditOutput, exact_choice, exact_option, subset_option
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.data_set.auditor import Auditor
-    from ...node.settings.data_dir import DataDir
+    from facechain.node.client.auditing.data_set.auditor import Auditor
+    from facechain.node.settings.data_dir import DataDir
 
 _HEIGHT_OF_ROLES: Final = "--height applies only to a role proof, and this is the proof of an image"
 
@@ -150,7 +151,7 @@ def verify(
     if height is not None and (is_data_set or proof is not None):
         raise UsageError(_HEIGHT_OF_ROLES, advice="leave it out")
     if is_data_set:
-        from ...node.client.auditing.data_set.auditor import offline_auditor
+        from facechain.node.client.auditing.data_set.auditor import offline_auditor
 
         auditor = partial(
             offline_auditor,
@@ -172,15 +173,15 @@ def verify(
 
 
 def _is_data_set(image: Path, proof: Path | None) -> bool:
-    from ...consensus.audit.batch_evidence import is_batch_proof
-    from ...media.dataset.forms import head_of, holds_many
+    from facechain.consensus.audit.batch_evidence import is_batch_proof
+    from facechain.media.dataset.forms import head_of, holds_many
 
     return holds_many(image) or (proof is not None and is_batch_proof(head_of(proof)))
 
 
 def _result_and_image(first: Path, second: Path | None) -> tuple[Path, Path | None] | None:
     """Return the signed detection result among the arguments and the other argument, or None if there is none."""
-    from ...node.client.auditing.image.detection_result_file import is_result_file
+    from facechain.node.client.auditing.image.detection_result_file import is_result_file
 
     if second is not None and is_result_file(second):
         return second, first
@@ -206,8 +207,8 @@ def _verify_role(
     *,
     as_json: bool,
 ) -> int:
-    from ...node.client.auditing.trust.role_proof import verify_role_proof
-    from ..output_formatting.role_proof import RoleProofReport
+    from facechain.cli.output_formatting.role_proof import RoleProofReport
+    from facechain.node.client.auditing.trust.role_proof import verify_role_proof
 
     store = trust_store(trusted, data_dir)
     answer = RoleProofReport.of(
@@ -218,7 +219,7 @@ def _verify_role(
 
 
 def _verify_data_set(path: Path, make_auditor: Callable[..., Auditor], output: AuditOutput) -> int:
-    from ...node.client.base.asyncio_bridge import run_offline
+    from facechain.node.client.base.asyncio_bridge import run_offline
 
     output.prints_loose_files = False
     with bars(quiet=output.has_lines and output.is_on_terminal) as output.on_progress:
@@ -240,7 +241,7 @@ def _verify_image(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    from ...node.client.auditing.image.proof_files import verify_proof
+    from facechain.node.client.auditing.image.proof_files import verify_proof
 
     result = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
     if isinstance(result, Audit):
@@ -258,9 +259,9 @@ def _verify_image(
 def _verify_result(
     saved: Path, image: Path | None, signers: tuple[str, ...], trust: tuple[Path, ...], *, as_json: bool
 ) -> int:
-    from ...media.marks.facts.trust_lists import load_trust_lists
-    from ...node.client.auditing.image.detection_result_file import check_result_file
-    from ..output_formatting.signed_detection_result import result_json, result_lines
+    from facechain.cli.output_formatting.signed_detection_result import result_json, result_lines
+    from facechain.media.marks.facts.trust_lists import load_trust_lists
+    from facechain.node.client.auditing.image.detection_result_file import check_result_file
 
     node_keys = [read_hash("--signer", text) for text in signers]
     checked = check_result_file(

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from ...old_paths import names_of
+from facechain.old_paths import names_of
 
 if not TYPE_CHECKING:  # a module-level __getattr__ would hide misspelt names from type checkers
     __getattr__ = names_of(__name__)

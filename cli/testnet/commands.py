@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ...media.system.processes import ProcessId
-from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
-from ..common.output import columns, emit, say
-from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
+from facechain.cli.common.options import LongNameOption, examples, file_option, folder_option, json_option
+from facechain.cli.common.output import columns, emit, say
+from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, UsageError
+from facechain.media.system.processes import ProcessId
+
 from . import face_producer, status_tables
 from .control_nodes import ANY_PORT, TrialNetwork
 from .create import UNSET, WALLET_KEYS, is_exported
@@ -37,7 +38,7 @@ REDRAW_SECONDS: Final = 1.0
 def _root(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> Path:
     if value is not None:
         return value.expanduser().absolute()
-    from ...node.settings.data_dir import default_data_dir
+    from facechain.node.settings.data_dir import default_data_dir
 
     return default_data_dir().with_name(FOLDER)
 

@@ -18,9 +18,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.system.processes import ProcessId, wait_for_end
-from ...media.system.signals import posix_signal
-from ..errors import CheckFailedError, CommandError, NotFoundError, RefusedError
+from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, RefusedError
+from facechain.media.system.processes import ProcessId, wait_for_end
+from facechain.media.system.signals import posix_signal
+
 from .create import ADMINISTRATOR, PRODUCER, create_testnet
 from .face_producer import producer_arguments
 from .fork_detection import Agreement
@@ -258,7 +259,7 @@ class TrialNetwork:
         return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
     async def _poll_node(self, node: NodeRecord) -> NodeSnapshot:
-        from ...node.client.base.low_level_client import NodeApi
+        from facechain.node.client.base.low_level_client import NodeApi
 
         is_running, status = self.runs(node.name), None
         if is_running and node.url is not None:

@@ -13,17 +13,18 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ...media.system.processes import ProcessId
-from ...media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
-from ..errors import RefusedError
+from facechain.cli.errors import RefusedError
+from facechain.media.system.processes import ProcessId
+from facechain.media.system.trial_hint import TRIAL_KEY, TRIAL_NETWORK
+
 from .face_producer import FACES_KEY
 from .state_file import RECORD_FILE, NetworkRecord, NodeRecord, node_names
 from .topology import DEFAULT_DEGREE, Topology, links
 
 if TYPE_CHECKING:
-    from ...consensus.base.signing import LedgerKey
-    from ...consensus.params import Genesis
-    from ...node.settings.genesis_file import GenesisDocument
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis
+    from facechain.node.settings.genesis_file import GenesisDocument
 
 NETWORK_NAME: Final = TRIAL_NETWORK
 PRESET: Final = "test"
@@ -62,7 +63,7 @@ def create_testnet(
     Raises:
         RefusedError: `root` is not empty.
     """
-    from ...node.settings.genesis_file import GenesisDocument
+    from facechain.node.settings.genesis_file import GenesisDocument
 
     keys = {name: _new_key() for name in WALLET_KEYS}
     names = node_names(count)
@@ -116,7 +117,7 @@ def is_exported(root: Path) -> bool:
 
 
 def _occupied(root: Path) -> RefusedError:
-    from ...media.files.image_finder import join_names
+    from facechain.media.files.image_finder import join_names
 
     if not (root / RECORD_FILE).exists():
         got = f"other files ({join_names(sorted(path.name for path in root.iterdir()))})"
@@ -134,15 +135,15 @@ def _occupied(root: Path) -> RefusedError:
 def _new_key() -> LedgerKey:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    from ...consensus.base.signing import LedgerKey
+    from facechain.consensus.base.signing import LedgerKey
 
     return LedgerKey(Ed25519PrivateKey.generate())
 
 
 def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]) -> Genesis:
-    from ...consensus.enums_and_permissions import Role
-    from ...consensus.params import Genesis, Grant
-    from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
+    from facechain.consensus.enums_and_permissions import Role
+    from facechain.consensus.params import Genesis, Grant
+    from facechain.node.settings.network_presets import DEFAULT_VERSION, PRESETS
 
     producers = sorted({key.public for key in (keys[PRODUCER], *mining_keys.values())})
     submitters = sorted(key.public for name, key in keys.items() if name != ADMINISTRATOR)
@@ -171,10 +172,10 @@ def _write(
     the same API token and the same admin token. Each node's token folder links to the user's token folder, so
     that all nodes accept the tokens that the user creates later.
     """
-    from ...node.api.auth.token_file import load_or_create_token
-    from ...node.keys.keystore import Keystore
-    from ...node.keys.owner_only_files import create_private_file, make_private_directory
-    from ...node.settings.genesis_file import write_document
+    from facechain.node.api.auth.token_file import load_or_create_token
+    from facechain.node.keys.keystore import Keystore
+    from facechain.node.keys.owner_only_files import create_private_file, make_private_directory
+    from facechain.node.settings.genesis_file import write_document
 
     write_document(record.genesis_file, document)
     wallet = record.wallet.create()
@@ -194,8 +195,8 @@ def _write(
 
 
 def _prepare_producer(record: NetworkRecord, key: LedgerKey) -> None:
-    from ...node.keys.keystore import Keystore
-    from ...node.keys.owner_only_files import create_private_file
+    from facechain.node.keys.keystore import Keystore
+    from facechain.node.keys.owner_only_files import create_private_file
 
     layout = record.producer_dir.create()
     Keystore(layout.keys).add(FACES_KEY, key, None)
@@ -209,10 +210,10 @@ def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
     sign the registrations requested with that token. The user's own data directory gets no certificate, so
     that the user can still create one there with `facechain certificate new`.
     """
-    from ...media.marks.trial_certificates import make_trial_chain
-    from ...node.api.auth.named_tokens import Scope, Tokens
-    from ...node.keys.owner_only_files import create_private_file
-    from ..common.certificate_options import write_trial_certificate
+    from facechain.cli.common.certificate_options import write_trial_certificate
+    from facechain.media.marks.trial_certificates import make_trial_chain
+    from facechain.node.api.auth.named_tokens import Scope, Tokens
+    from facechain.node.keys.owner_only_files import create_private_file
 
     certificate = make_trial_chain(CERTIFICATE_NAME, days=CERTIFICATE_DAYS)
     for name in record.nodes:

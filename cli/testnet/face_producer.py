@@ -8,7 +8,8 @@ from __future__ import annotations
 from importlib.util import find_spec
 from typing import Final
 
-from ..errors import EXTRAS, RefusedError
+from facechain.cli.errors import EXTRAS, RefusedError
+
 from .state_file import NetworkRecord
 
 FACES_KEY: Final = "faces"

@@ -25,8 +25,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final
 
-from ...node.settings.text_files import read_toml, unreadable_byte
-from ..errors import UsageError
+from facechain.cli.errors import UsageError
+from facechain.node.settings.text_files import read_toml, unreadable_byte
 
 MAX_FILE_BYTES: Final = 1 << 20
 MAX_STEPS: Final = 1_000

@@ -12,10 +12,11 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from ..errors import CommandError, NotFoundError
+from facechain.cli.errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
-    from ...node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .node_status import NodeSnapshot
 
 ASK_SECONDS: Final = 5.0
@@ -98,7 +99,7 @@ async def _branches(tips: Sequence[SharedTip], urls: Mapping[str, str]) -> tuple
     `tips` has the distinct newest blocks of the nodes, the one with most work first. A tip that is an
     ancestor of an earlier one joins that one's branch. Any other tip starts a new branch.
     """
-    from ...node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
     branches: list[Branch] = []
     async with AsyncExitStack() as stack:
@@ -178,7 +179,7 @@ class Agreement:
 
 
 async def _has_block(url: str, goal: SharedTip) -> bool:
-    from ...node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
     async with NodeApi(url, request_seconds=ASK_SECONDS) as client:
         try:

@@ -12,8 +12,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ..common.output import say
-from ..errors import CommandError
+from facechain.cli.common.output import say
+from facechain.cli.errors import CommandError
+
 from .process import uninterrupted
 from .simulated_hosts import Host, Lan, lan_lock, numbers_in_use, require
 from .state_file import NetworkRecord

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ...node.client.base.responses import NodeStatus
+    from facechain.node.client.base.responses import NodeStatus
+
     from .state_file import NodeRecord
 
 

@@ -12,8 +12,9 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
-from ...media.system.platforms import IS_LINUX
-from ..errors import UnreachableError
+from facechain.cli.errors import UnreachableError
+from facechain.media.system.platforms import IS_LINUX
+
 from .state_file import NetworkRecord, NodeRecord
 
 LOOPBACK: Final = "127.0.0.1"
@@ -80,7 +81,7 @@ class Loopback:
 
         A ban disconnects at once. Bans from an earlier split are lifted.
         """
-        from ...node.keys.node_key import open_node_key
+        from facechain.node.keys.node_key import open_node_key
 
         keys = {name: open_node_key(record.data_dir(name).root).public.hex() for name in record.nodes}
         beyond = {name: {keys[other] for other in record.beyond(name)} for name in names}
@@ -98,8 +99,8 @@ async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> N
 
 
 async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
-    from ...node.api.base.limits import BAN_SECONDS_MAX
-    from ...node.client.base.low_level_client import NodeApi
+    from facechain.node.api.base.limits import BAN_SECONDS_MAX
+    from facechain.node.client.base.low_level_client import NodeApi
 
     if node.url is None:
         return

@@ -25,10 +25,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
-from ...media.files.locks import FOLDER_FLAGS, acquire
-from ...media.system.platforms import IS_LINUX
-from ...media.system.users import is_root
-from ..errors import CheckFailedError, RefusedError, UsageError
+from facechain.cli.errors import CheckFailedError, RefusedError, UsageError
+from facechain.media.files.locks import FOLDER_FLAGS, acquire
+from facechain.media.system.platforms import IS_LINUX
+from facechain.media.system.users import is_root
 
 PROGRAMS: Final[Mapping[str, str]] = {
     "ip": "iproute2",

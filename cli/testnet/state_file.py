@@ -14,11 +14,11 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import Any, Final, Self
 
-from ...media.files.atomic_write import Durability, write_file
-from ...media.files.locks import FOLDER_FLAGS, acquire
-from ...media.system.processes import ProcessId
-from ...node.settings.data_dir import DataDir
-from ..errors import NotFoundError, UsageError
+from facechain.cli.errors import NotFoundError, UsageError
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.locks import FOLDER_FLAGS, acquire
+from facechain.media.system.processes import ProcessId
+from facechain.node.settings.data_dir import DataDir
 
 FORMAT: Final = "facechain-testnet-3"
 RECORD_FILE: Final = "testnet.json"

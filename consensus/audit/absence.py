@@ -12,11 +12,11 @@ from bisect import bisect_left
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base import merkle
-from ..base.encoding import U32, Value, as_array, as_bytes, as_list, as_uint, split_fixed
-from ..base.errors import ProofError
-from ..base.hashing import HASH_BYTES
-from ..pixel_hash_index import (
+from facechain.consensus.base import merkle
+from facechain.consensus.base.encoding import U32, Value, as_array, as_bytes, as_list, as_uint, split_fixed
+from facechain.consensus.base.errors import ProofError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.pixel_hash_index import (
     ENTRY_BYTES,
     LEAF_BYTES_MAX,
     LEAF_HASHES,

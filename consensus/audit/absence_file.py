@@ -10,11 +10,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base.encoding import as_array, as_bytes, as_list, pack, unpack
-from ..base.errors import DecodeError
-from ..base.hashing import HASH_BYTES
-from ..block import SEALED_HEADER_BYTES, SealedHeader
-from ..params import MAX_GENESIS_BYTES
+from facechain.consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.block import SEALED_HEADER_BYTES, SealedHeader
+from facechain.consensus.params import MAX_GENESIS_BYTES
+
 from .absence import MAX_RUNS, AbsenceProof
 from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ..base.hashing import HASH_BYTES
+from facechain.consensus.base.hashing import HASH_BYTES
 
 REVIEW: Final = "review"
 FACES_KEPT: Final = "faces_kept"

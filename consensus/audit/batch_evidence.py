@@ -15,13 +15,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from ..base.encoding import Value, as_array, as_bytes, as_list, pack, split_fixed, unpack
-from ..base.errors import DecodeError, ProofError
-from ..base.hashing import HASH_BYTES
-from ..enums_and_permissions import StageType
-from ..image_records import RECORD_BYTES, Record, Records
-from ..payloads import MAX_BATCH_RECORDS
-from ..statement import ABSENT, group_id, seed_commitment
+from facechain.consensus.base.encoding import Value, as_array, as_bytes, as_list, pack, split_fixed, unpack
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.image_records import RECORD_BYTES, Record, Records
+from facechain.consensus.payloads import MAX_BATCH_RECORDS
+from facechain.consensus.statement import ABSENT, group_id, seed_commitment
+
 from .batch_versions import version_key
 from .checkpoint_chain import SeenLink
 from .combine_registrations import Result, result_of

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ..statement import group_id
+from facechain.consensus.statement import group_id
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,17 +18,28 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base.encoding import U64, Value, as_array, as_bytes, as_list, as_uint, pack, split_fixed, unpack
-from ..base.errors import DecodeError, ProofError
-from ..base.hashing import HASH_BYTES, sha256
-from ..base.kv import Bucket
-from ..block import SEALED_HEADER_BYTES, SealedHeader
-from ..enums_and_permissions import Kind
-from ..params import Genesis
-from ..payloads import Checkpoint
-from ..state import ADMINISTRATORS_KEY, read_administrators
-from ..statement import SIGNATURE_BYTES, Statement
-from ..validation import check_seal
+from facechain.consensus.base.encoding import (
+    U64,
+    Value,
+    as_array,
+    as_bytes,
+    as_list,
+    as_uint,
+    pack,
+    split_fixed,
+    unpack,
+)
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.block import SEALED_HEADER_BYTES, SealedHeader
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.params import Genesis
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.state import ADMINISTRATORS_KEY, read_administrators
+from facechain.consensus.statement import SIGNATURE_BYTES, Statement
+from facechain.consensus.validation import check_seal
+
 from .state_proof import EntryProof, check_entry, check_sub_roots, read_sub_roots
 
 MAX_LINKS: Final = 32

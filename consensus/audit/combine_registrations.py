@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
-from ..base.exit_codes import ExitCode
+from facechain.consensus.base.exit_codes import ExitCode
+
 from .declared_image_kind import COVERED_FACES, REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 

@@ -12,15 +12,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from ..base.encoding import as_bytes
-from ..base.errors import ProofError
-from ..base.kv import Bucket
-from ..enums_and_permissions import Kind, Role
-from ..payloads import Retract, Stage
-from ..reinstatement import ImageWithdrawals
-from ..state import RoleEntry, StageEntry
-from ..statement import ABSENT, Statement
-from ..upgrade import has_v3_rules
+from facechain.consensus.base.encoding import as_bytes
+from facechain.consensus.base.errors import ProofError
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.enums_and_permissions import Kind, Role
+from facechain.consensus.payloads import Retract, Stage
+from facechain.consensus.reinstatement import ImageWithdrawals
+from facechain.consensus.state import RoleEntry, StageEntry
+from facechain.consensus.statement import ABSENT, Statement
+from facechain.consensus.upgrade import has_v3_rules
+
 from .proof_file_format import Evidence
 from .state_proof import EntryProof, check_entry, check_role_entry
 

@@ -17,20 +17,21 @@ from enum import StrEnum
 from functools import cached_property, lru_cache
 from typing import Final, TypeVar
 
-from ..base import merkle
-from ..base.encoding import as_bytes
-from ..base.errors import ConsensusError, ProofError
-from ..base.kv import Bucket
-from ..block import Header
-from ..enums_and_permissions import PERMISSIONS, Kind, Role
-from ..image_records import Record
-from ..params import MEDIAN_TIME_SPAN, Genesis, read_known_genesis
-from ..payloads import Retract
-from ..proof_of_work import block_work
-from ..state import CHECKPOINT_KEY, RoleEntry, StageEntry, attested_key, withdrawn_key
-from ..state_transition import genesis_block
-from ..statement import ABSENT, BatchHeader
-from ..upgrade import has_v2_rules
+from facechain.consensus.base import merkle
+from facechain.consensus.base.encoding import as_bytes
+from facechain.consensus.base.errors import ConsensusError, ProofError
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.block import Header
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, Role
+from facechain.consensus.image_records import Record
+from facechain.consensus.params import MEDIAN_TIME_SPAN, Genesis, read_known_genesis
+from facechain.consensus.payloads import Retract
+from facechain.consensus.proof_of_work import block_work
+from facechain.consensus.state import CHECKPOINT_KEY, RoleEntry, StageEntry, attested_key, withdrawn_key
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.statement import ABSENT, BatchHeader
+from facechain.consensus.upgrade import has_v2_rules
+
 from .checkpoint_chain import SeenLink
 from .counting_statements import check_related_entries, counting_statements, later_signers
 from .light_client import LightClient

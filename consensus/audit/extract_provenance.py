@@ -10,15 +10,16 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ..base.errors import DecodeError
-from ..enums_and_permissions import Kind, StageType
-from ..image_records import Record
-from ..params import Genesis, read_known_genesis
-from ..payloads import Attestation, Retract, RoleApproval, RoleProposal, Stage
-from ..state import StageEntry
-from ..statement import ABSENT, BatchHeader, Statement
-from ..validation import median_time_past
-from ..withhold_or_erase_requests import Erasure, Publication
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.image_records import Record
+from facechain.consensus.params import Genesis, read_known_genesis
+from facechain.consensus.payloads import Attestation, Retract, RoleApproval, RoleProposal, Stage
+from facechain.consensus.state import StageEntry
+from facechain.consensus.statement import ABSENT, BatchHeader, Statement
+from facechain.consensus.validation import median_time_past
+from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
+
 from .counting_statements import counting_statements, disputed_since, reinstated_heights, role_entries_in
 from .declared_image_kind import claimed_as, has_covered_faces, has_replaced_faces, is_composite
 from .key_names import name_in

@@ -15,8 +15,9 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Protocol
 
-from ..block import SealedHeader
-from ..params import read_known_genesis
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.params import read_known_genesis
+
 from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink
 from .combine_registrations import (
     Result,

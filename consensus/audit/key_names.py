@@ -12,10 +12,10 @@ import unicodedata
 from collections.abc import Iterable
 from typing import Final
 
-from ..base.errors import DecodeError
-from ..base.unicode_versions import is_word_character
-from ..enums_and_permissions import PERMISSIONS, Kind, RoleAction
-from ..payloads import RoleProposal
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.unicode_versions import is_word_character
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, RoleAction
+from facechain.consensus.payloads import RoleProposal
 
 NAME_CHARACTERS_MAX: Final = 64
 NAMED_ROLES: Final = PERMISSIONS[Kind.IMAGE_BATCH]

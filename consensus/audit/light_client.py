@@ -19,16 +19,17 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final, Self
 
-from ..base.encoding import as_array, as_bytes, pack, unpack
-from ..base.errors import ProofError, RuleViolation, Temporary
-from ..block import SEALED_HEADER_BYTES, Header, SealedHeader, unpack_header
-from ..chain import UNLIMITED_REORG, HeaderNode, context_headers, header_context
-from ..enums_and_permissions import SEALING_ROLE
-from ..params import Genesis
-from ..proof_of_work import block_work
-from ..state import RoleEntry
-from ..state_transition import genesis_block
-from ..validation import check_header, check_producer, check_seal, check_time
+from facechain.consensus.base.encoding import as_array, as_bytes, pack, unpack
+from facechain.consensus.base.errors import ProofError, RuleViolation, Temporary
+from facechain.consensus.block import SEALED_HEADER_BYTES, Header, SealedHeader, unpack_header
+from facechain.consensus.chain import UNLIMITED_REORG, HeaderNode, context_headers, header_context
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import Genesis
+from facechain.consensus.proof_of_work import block_work
+from facechain.consensus.state import RoleEntry
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.validation import check_header, check_producer, check_seal, check_time
+
 from .saved_headers import SavedHeaders
 from .state_proof import (
     ROLES_ROOT,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from ..enums_and_permissions import StageType
+from facechain.consensus.enums_and_permissions import StageType
 
 if TYPE_CHECKING:
     from .extract_provenance import Provenance

@@ -19,14 +19,26 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ..base.encoding import U32, U64, Value, as_array, as_bytes, as_list, as_uint, pack, split_fixed, unpack
-from ..base.errors import DecodeError
-from ..base.hashing import HASH_BYTES
-from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
-from ..enums_and_permissions import Role
-from ..image_records import RECORD_BYTES
-from ..params import MAX_GENESIS_BYTES, MEDIAN_TIME_SPAN
-from ..statement import MAX_HEADER_BYTES, SIGNATURE_BYTES, Statement
+from facechain.consensus.base.encoding import (
+    U32,
+    U64,
+    Value,
+    as_array,
+    as_bytes,
+    as_list,
+    as_uint,
+    pack,
+    split_fixed,
+    unpack,
+)
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.consensus.params import MAX_GENESIS_BYTES, MEDIAN_TIME_SPAN
+from facechain.consensus.statement import MAX_HEADER_BYTES, SIGNATURE_BYTES, Statement
+
 from .checkpoint_chain import MAX_LINK_BYTES, MAX_LINKS, CheckpointLink
 from .state_proof import EntryProof, read_path, read_sub_roots
 

@@ -10,16 +10,17 @@ import struct
 from collections.abc import Sequence
 from contextlib import suppress
 
-from ..base import merkle
-from ..base.errors import DecodeError, ProofError
-from ..base.hashing import HASH_BYTES, sha256, tagged_hash
-from ..block import BODY_TAG, Header, SealedHeader
-from ..enums_and_permissions import SEALING_ROLE
-from ..params import Genesis, Params, Retarget
-from ..proof_of_work import bits_to_target, meets_target
-from ..retarget import fixed_bits
-from ..statement import Statement
-from ..upgrade import SUPPORTED_VERSIONS
+from facechain.consensus.base import merkle
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.hashing import HASH_BYTES, sha256, tagged_hash
+from facechain.consensus.block import BODY_TAG, Header, SealedHeader
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import Genesis, Params, Retarget
+from facechain.consensus.proof_of_work import bits_to_target, meets_target
+from facechain.consensus.retarget import fixed_bits
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+
 from .checkpoint_chain import CheckpointLink, MissingLinks, SeenLink, check_links
 from .light_client import LightClient
 from .proof_file_format import StatementProof

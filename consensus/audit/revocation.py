@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ..enums_and_permissions import StageType
+from facechain.consensus.enums_and_permissions import StageType
 
 if TYPE_CHECKING:
     from .extract_provenance import StageFact

@@ -12,13 +12,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base.encoding import as_array, as_bytes, pack, unpack
-from ..base.errors import DecodeError, ProofError
-from ..block import SealedHeader
-from ..params import MAX_GENESIS_BYTES, Genesis
-from ..proof_of_work import meets_target
-from ..state import RoleEntry
-from ..state_transition import genesis_block
+from facechain.consensus.base.encoding import as_array, as_bytes, pack, unpack
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.params import MAX_GENESIS_BYTES, Genesis
+from facechain.consensus.proof_of_work import meets_target
+from facechain.consensus.state import RoleEntry
+from facechain.consensus.state_transition import genesis_block
+
 from .light_client import MAX_PROVEN_HEADER_BYTES, LightClient, ProvenHeader
 from .proof_part_checks import check_after_genesis, check_bits, check_signed_header, count_confirmations
 from .state_proof import MAX_ROLE_PROOF_BYTES, RoleProof

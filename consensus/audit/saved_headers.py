@@ -10,11 +10,11 @@ import itertools
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base.encoding import U64, as_array, as_bytes, as_uint, pack, split_fixed, unpack
-from ..base.errors import DecodeError
-from ..base.hashing import HASH_BYTES
-from ..block import HEADER_BYTES, Header
-from ..proof_of_work import meets_target
+from facechain.consensus.base.encoding import U64, as_array, as_bytes, as_uint, pack, split_fixed, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.block import HEADER_BYTES, Header
+from facechain.consensus.proof_of_work import meets_target
 
 MAGIC: Final = b"FCKEPT\x00\x00"
 VERSION: Final = 1

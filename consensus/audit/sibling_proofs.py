@@ -9,12 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from ..base import merkle
-from ..base.encoding import unpack
-from ..base.errors import ConsensusError
-from ..enums_and_permissions import Kind
-from ..image_records import Record
-from ..state import attested_key, withdrawn_key
+from facechain.consensus.base import merkle
+from facechain.consensus.base.encoding import unpack
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Record
+from facechain.consensus.state import attested_key, withdrawn_key
+
 from .evidence_verification import Status, Subject, Verdict
 from .extract_provenance import Provenance
 from .judgement import JudgedClaim, Result

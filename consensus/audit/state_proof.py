@@ -11,16 +11,25 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..base import merkle, sparse_merkle
-from ..base.encoding import U8, Value, as_array, as_bytes, as_uint, pack, split_fixed, unpack
-from ..base.errors import DecodeError, ProofError
-from ..base.hashing import HASH_BYTES
-from ..base.kv import Bucket, StateReader
-from ..base.sparse_merkle import MAX_PROOF_BYTES, SparseProof
-from ..block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
-from ..enums_and_permissions import Role
-from ..reinstatement import COUNT_BYTES
-from ..state import (
+from facechain.consensus.base import merkle, sparse_merkle
+from facechain.consensus.base.encoding import (
+    U8,
+    Value,
+    as_array,
+    as_bytes,
+    as_uint,
+    pack,
+    split_fixed,
+    unpack,
+)
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.base.kv import Bucket, StateReader
+from facechain.consensus.base.sparse_merkle import MAX_PROOF_BYTES, SparseProof
+from facechain.consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, Header, SealedHeader
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.reinstatement import COUNT_BYTES
+from facechain.consensus.state import (
     MAX_ENTRY_BYTES,
     SUB_ROOTS,
     TREES,

@@ -14,10 +14,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
 
-from ..base.errors import ProofError
-from ..params import Genesis, read_known_genesis
-from ..state_transition import genesis_block
-from ..upgrade import has_v2_rules
+from facechain.consensus.base.errors import ProofError
+from facechain.consensus.params import Genesis, read_known_genesis
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.upgrade import has_v2_rules
+
 from .absence_file import AbsenceFile
 from .checkpoint_chain import SeenLink
 from .evidence_verification import CheckOutcome, Status, Verdict, walk_layers

@@ -10,8 +10,8 @@ from typing import cast
 import cv2
 import numpy as np
 
-from ...media.anonymization.crop_geometry_and_attributes import MARGIN, TEMPLATE
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
+from facechain.media.anonymization.crop_geometry_and_attributes import MARGIN, TEMPLATE
 
 _CENTRE = (TEMPLATE.mean(axis=0) + MARGIN).tolist()
 

@@ -15,8 +15,8 @@ import torch
 from numpy.typing import NDArray
 from torch import Tensor
 
-from ...media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued, filler
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.media.anonymization.background_fill import BRIGHTEST, FADE, SKIN_OFFSET, continued, filler
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CONTEXT,
@@ -31,7 +31,8 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
-from ...media.anonymization.skin_tone import measure_tone, skin_likelihood
+from facechain.media.anonymization.skin_tone import measure_tone, skin_likelihood
+
 from .augment import degrade, vary
 from .networks import face_box
 from .training_data import Examples

@@ -18,8 +18,13 @@ import torch
 from torch import nn
 from torch.nn import functional
 
-from ...media.anonymization import model_v1
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.data.datasets import open_dataset
+from facechain.gan.errors import CheckpointError, DatasetError
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_generator
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.media.anonymization import model_v1
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     ATTRIBUTES,
     SIDE,
     TONE,
@@ -29,14 +34,10 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     enlarged,
     to_planes,
 )
-from ...media.anonymization.painter import FacePainter
-from ...media.files.atomic_write import write_file
-from ...media.onnx_network import PAINTER_FILE, PROBE_FILE
-from ..data.datasets import open_dataset
-from ..errors import CheckpointError, DatasetError
-from ..faces.generation import Renderer
-from ..faces.load_generator import open_generator
-from ..model.checkpoints import state_tensors
+from facechain.media.anonymization.painter import FacePainter
+from facechain.media.files.atomic_write import write_file
+from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE
+
 from .export import to_onnx
 from .format1_networks import Encoder, Painter, Probe
 from .training_data import read_attributes, split_faces

@@ -15,7 +15,8 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.model_v2 import CODE
+from facechain.media.anonymization.model_v2 import CODE
+
 from .batches import FaceBatch, draw_faces, prior_chances
 from .networks import CONDITIONS
 from .training_data import Examples

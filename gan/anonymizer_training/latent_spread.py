@@ -18,9 +18,10 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.crop_geometry_and_attributes import DETAIL
-from ...media.anonymization.model_v2 import CODE
-from ..model.face_embedding import FaceEmbedding
+from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.media.anonymization.crop_geometry_and_attributes import DETAIL
+from facechain.media.anonymization.model_v2 import CODE
+
 from .batches import draw_faces, prior_chances
 from .latent_prior import CodePrior, random_codes
 from .losses import as_seen

@@ -13,10 +13,11 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from ...media.anonymization.background_fill import DEPTH, FADE, SKIN_OFFSET
-from ...media.anonymization.crop_geometry_and_attributes import BINARY, Floats, scaled
-from ..model.face_embedding import SIDE, FaceEmbedding
-from ..model.losses import feature_distances
+from facechain.gan.model.face_embedding import SIDE, FaceEmbedding
+from facechain.gan.model.losses import feature_distances
+from facechain.media.anonymization.background_fill import DEPTH, FADE, SKIN_OFFSET
+from facechain.media.anonymization.crop_geometry_and_attributes import BINARY, Floats, scaled
+
 from .networks import OUTSIDE
 
 _Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")

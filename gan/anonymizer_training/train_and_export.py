@@ -13,17 +13,18 @@ from typing import Final
 
 import numpy as np
 
-from ...media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
-from ...media.anonymization.model_v1 import ModelV1
-from ...media.anonymization.painter import FacePainter
-from ...media.files.atomic_write import write_file
-from ..data.fairface import Network
-from ..faces.contact_sheets import sample_grid
-from ..json_files import read_document
-from ..malloc_tuning import keep_large_blocks
-from ..model.checkpoints import load_state, state_to_resume
-from ..model.portrait_file import require_onnx
-from ..training.run_lock import lock_run_folder
+from facechain.gan.data.fairface import Network
+from facechain.gan.faces.contact_sheets import sample_grid
+from facechain.gan.json_files import read_document
+from facechain.gan.malloc_tuning import keep_large_blocks
+from facechain.gan.model.checkpoints import load_state, state_to_resume
+from facechain.gan.model.portrait_file import require_onnx
+from facechain.gan.training.run_lock import lock_run_folder
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE, BINARY, CROP, VALUES
+from facechain.media.anonymization.model_v1 import ModelV1
+from facechain.media.anonymization.painter import FacePainter
+from facechain.media.files.atomic_write import write_file
+
 from .assemble_generator import FaceSampler
 from .export import export_networks
 from .format1_export import export_format1_run, is_format1_run

@@ -20,7 +20,16 @@ from typing import Final
 import numpy as np
 import torch
 
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.errors import ConfigError, TrainingDivergedError
+from facechain.gan.model.checkpoints import (
+    STATE_FILE,
+    checkpoint_folder,
+    drop_old_states,
+    load_state,
+    save_state,
+    state_tensors,
+)
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     FACE,
     MALE,
@@ -32,15 +41,7 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     read_estimates,
     to_planes,
 )
-from ..errors import ConfigError, TrainingDivergedError
-from ..model.checkpoints import (
-    STATE_FILE,
-    checkpoint_folder,
-    drop_old_states,
-    load_state,
-    save_state,
-    state_tensors,
-)
+
 from .batches import Chances, as_tensor, painter_chances, probe_chances
 from .networks import Probe
 from .training_data import Examples

@@ -16,8 +16,24 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.alignment import LANDMARKS, Array, Placement
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.data.aligned_crops import open_aligned_crops
+from facechain.gan.data.csv_tables import CsvRow, read_table
+from facechain.gan.data.datasets import LABELS_NAME, FaceSet, Pixels, split_by_identity
+from facechain.gan.data.fairface import (
+    LabelledImage,
+    Network,
+    digest_of,
+    fills_image,
+    find_landmarks,
+    read_fairface,
+)
+from facechain.gan.data.identities import OTHER_LABELS
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
+from facechain.gan.data.list_files import list_files
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,
     CROP,
@@ -37,16 +53,8 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     Crops,
     Floats,
 )
-from ...media.anonymization.skin_tone import measure_tone
-from ..data.aligned_crops import open_aligned_crops
-from ..data.csv_tables import CsvRow, read_table
-from ..data.datasets import LABELS_NAME, FaceSet, Pixels, split_by_identity
-from ..data.fairface import LabelledImage, Network, digest_of, fills_image, find_landmarks, read_fairface
-from ..data.identities import OTHER_LABELS
-from ..data.ingest_statistics import IngestStatistics
-from ..data.label_path_matching import FILE_COLUMNS, TableValues, match_tables
-from ..data.list_files import list_files
-from ..errors import DatasetError
+from facechain.media.anonymization.skin_tone import measure_tone
+
 from .smile_and_glasses_labels import CHUNK, spread_labels
 
 HOLDOUT_SHARE: Final = 1 / 8

@@ -22,19 +22,26 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.background_fill import DETAILED_FADE
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.model.ema import AveragedModel
+from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.gan.model.losses import (
+    feature_distances,
+    fooling_loss,
+    grid_pattern,
+    judging_loss,
+    weighted_sum,
+)
+from facechain.gan.model.perceptual_discriminator import FeatureCritic
+from facechain.gan.training.muon_optimizer import GAN_MOMENTUM, MuonAndAdam
+from facechain.media.anonymization.background_fill import DETAILED_FADE
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     DETAIL,
     MALE,
     VALUES,
     YAW,
 )
-from ..model.ema import AveragedModel
-from ..model.face_embedding import FaceEmbedding
-from ..model.losses import feature_distances, fooling_loss, grid_pattern, judging_loss, weighted_sum
-from ..model.perceptual_discriminator import FeatureCritic
-from ..training.muon_optimizer import GAN_MOMENTUM, MuonAndAdam
+
 from .batches import Chances, FaceBatch, draw_faces, draw_for_probe
 from .latent_prior import random_codes
 from .losses import (

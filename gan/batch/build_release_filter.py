@@ -13,17 +13,18 @@ from typing import Any, Self, TypeAlias
 import numpy as np
 from threadpoolctl import threadpool_limits
 
-from ...media.anonymization.detection import yunet
-from ..data.datasets import FaceSet, open_dataset, split_by_identity
-from ..data.face_framing import SquareCrop
-from ..data.identities import PeopleRule, PeopleSource
-from ..data.thumbnails import THUMBNAIL_SIDE
-from ..data.training_files import coverage_of
-from ..errors import FilterError
-from ..faces.training_framing import portrait_views
-from ..recognition.face_reader import FaceReader, sample_images
-from ..recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
-from ..recognition.real_people import Progress
+from facechain.gan.data.datasets import FaceSet, open_dataset, split_by_identity
+from facechain.gan.data.face_framing import SquareCrop
+from facechain.gan.data.identities import PeopleRule, PeopleSource
+from facechain.gan.data.thumbnails import THUMBNAIL_SIDE
+from facechain.gan.data.training_files import coverage_of
+from facechain.gan.errors import FilterError
+from facechain.gan.faces.training_framing import portrait_views
+from facechain.gan.recognition.face_reader import FaceReader, sample_images
+from facechain.gan.recognition.onnx_recognizer import PORTRAIT_WINDOW, OnnxRecognizer
+from facechain.gan.recognition.real_people import Progress
+from facechain.media.anonymization.detection import yunet
+
 from .recognizer_filter import RecognizerFilter
 from .reference_size import advising_on_size
 from .release_filter import ReferenceFilter, compared_side

@@ -14,8 +14,9 @@ from typing import IO
 
 import numpy as np
 
-from ..data.datasets import Pixels
-from ..json_files import canonical_json
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.json_files import canonical_json
+
 from .engine import Candidates, Engine
 from .image_spool import ImageSpool
 

@@ -13,10 +13,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from ...consensus.base.hashing import sha256
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.folder_damage import UNREADABLE, is_damaged
-from ...media.dataset.layout import (
+from facechain.consensus.base.hashing import sha256
+from facechain.gan.errors import BatchFolderError
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.folder_damage import UNREADABLE, is_damaged
+from facechain.media.dataset.layout import (
     BATCH_FILE,
     IMAGES,
     MANIFEST_FILE,
@@ -25,9 +26,9 @@ from ...media.dataset.layout import (
     RECORDS_FILE,
     REGISTRATION_FILE,
 )
-from ...media.files.cut_short import is_cut_short
-from ...media.files.synced import sync_files, sync_tree
-from ..errors import BatchFolderError
+from facechain.media.files.cut_short import is_cut_short
+from facechain.media.files.synced import sync_files, sync_tree
+
 from .folder import start_building
 from .imagestore import ImageStore
 from .seed_store import SeedStore

@@ -7,23 +7,36 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ...consensus.audit.batch_versions import REPLACES_DETAIL
-from ...consensus.base.hashing import sha256, tagged_hash
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
-from ...media.dataset.label_digest import LabelHashes
-from ...media.dataset.layout import BATCH_FILE, HASHES_FILE, IMAGES, METADATA_FILE, PUBLISHED_LABELS_FILE
-from ...media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
-from ...media.dataset.published_labels import PublishedLabels, RecordedFile
-from ...media.dataset.table import CLUSTER, FILE_NAME, write_metadata
-from ...media.dataset.title import TITLE_DETAIL
-from ...media.errors import FileRejected
-from ...media.files.atomic_write import write_file
-from ..errors import ConfigError
-from ..faces.generation import AnyGenerator, image_name
-from ..json_files import canonical_json
-from ..provenance_records import StageRecord, make_details, recorded_terms, terms_of, training_record
+from facechain.consensus.audit.batch_versions import REPLACES_DETAIL
+from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.errors import ConfigError
+from facechain.gan.faces.generation import AnyGenerator, image_name
+from facechain.gan.json_files import canonical_json
+from facechain.gan.provenance_records import (
+    StageRecord,
+    make_details,
+    recorded_terms,
+    terms_of,
+    training_record,
+)
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.card import PERSON_ID_COLUMN, PORTRAIT_COLUMNS, DataCard, set_title, write_card
+from facechain.media.dataset.label_digest import LabelHashes
+from facechain.media.dataset.layout import (
+    BATCH_FILE,
+    HASHES_FILE,
+    IMAGES,
+    METADATA_FILE,
+    PUBLISHED_LABELS_FILE,
+)
+from facechain.media.dataset.people import PERSON, PERSON_ID, person_id, portrait_columns
+from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.table import CLUSTER, FILE_NAME, write_metadata
+from facechain.media.dataset.title import TITLE_DETAIL
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import write_file
+
 from .folder import BatchFacts, EncodedImages
 from .folder_labels import SOURCE
 from .image_folder import ImageFolder

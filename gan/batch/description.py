@@ -11,29 +11,29 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+from facechain.consensus.audit.model_terms import authors_terms
+from facechain.consensus.statement import seed_commitment
+from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
+from facechain.gan.clusters.image_features import ClusterBy
+from facechain.gan.clusters.kmeans import KMeansBackend
+from facechain.gan.data.face_framing import FaceFraming
+from facechain.gan.errors import CheckpointError, FilterError
+from facechain.gan.faces.generation import AnyGenerator, Renderer
+from facechain.gan.faces.load_generator import file_digest, find_built_in, open_any_generator
+from facechain.gan.faces.portrait_options import PortraitOptions
+from facechain.gan.provenance_records import make_details
+from facechain.gan.recognition.real_people import Progress
 from facechain.media.built_in_generators import (
     is_provable,
 )
 
-from ...consensus.audit.model_terms import authors_terms
-from ...consensus.statement import seed_commitment
-from ..clusters.clustering import ClusteringOptions, SmallClusters
-from ..clusters.image_features import ClusterBy
-from ..clusters.kmeans import KMeansBackend
-from ..data.face_framing import FaceFraming
-from ..errors import CheckpointError, FilterError
-from ..faces.generation import AnyGenerator, Renderer
-from ..faces.load_generator import file_digest, find_built_in, open_any_generator
-from ..faces.portrait_options import PortraitOptions
-from ..provenance_records import make_details
-from ..recognition.real_people import Progress
 from .build_release_filter import CalibratedFilter, ReferenceFaces
 from .image_folder import FolderReader, ImageFolder
 from .provenance import ProduceOptions
 from .source import BatchSource
 
 if TYPE_CHECKING:
-    from ..device import Device
+    from facechain.gan.device import Device
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,9 +18,10 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.system.resources import usable_cores
-from ..data.datasets import Pixels
-from ..faces.generation import Renderer
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.faces.generation import Renderer
+from facechain.media.system.resources import usable_cores
+
 from .folder import EncodedImages, Mark, encode_images
 from .image_folder import FolderReader
 from .imagestore import ImageStore

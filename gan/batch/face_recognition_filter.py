@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from ..data.aligned_crops import is_aligned
-from ..data.datasets import FaceSet, Pixels
-from ..data.face_framing import FaceFraming, recognise_framing
-from ..errors import FilterError
-from ..model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
+from facechain.gan.data.aligned_crops import is_aligned
+from facechain.gan.data.datasets import FaceSet, Pixels
+from facechain.gan.data.face_framing import FaceFraming, recognise_framing
+from facechain.gan.errors import FilterError
+from facechain.gan.model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
+
 from .release_filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)

@@ -15,17 +15,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from ...consensus.image_records import Record, Records
-from ...media.dataset.batch_file import FORMAT
-from ...media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
-from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ...media.files.synced import make_folders, sync_tree
-from ...media.pixels.perceptual_hashing import perceptual_hashes
-from ...media.pixels.pixel_hashing import Pixels as DecodedImage
-from ...media.pixels.pixel_hashing import pixel_hash
-from ..data.datasets import Pixels
-from ..errors import BatchFolderError
-from ..faces.generation import (
+from facechain.consensus.image_records import Record, Records
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import BatchFolderError
+from facechain.gan.faces.generation import (
     PNG_MEDIA_TYPE,
     ImageObject,
     describe_object,
@@ -33,8 +26,15 @@ from ..faces.generation import (
     image_name,
     manifest_bytes,
 )
-from ..json_files import canonical_json
-from ..provenance_records import StageRecord, extend
+from facechain.gan.json_files import canonical_json
+from facechain.gan.provenance_records import StageRecord, extend
+from facechain.media.dataset.batch_file import FORMAT
+from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, PERCEPTUAL_FILE, RECORDS_FILE
+from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.synced import make_folders, sync_tree
+from facechain.media.pixels.perceptual_hashing import perceptual_hashes
+from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
+from facechain.media.pixels.pixel_hashing import pixel_hash
 
 THREADED_PIXELS = 128 * 128
 """Smaller images are encoded on one thread, because they take less time than handing them to another."""

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from ...media.errors import MarkError
-from ...media.marks.refuse_anonymized_images import RECORD_FILE, is_record, record_above
-from ...media.pixels.png_batch_decoder import has_only_pixels
-from ..data.list_files import File
-from ..errors import DatasetError
+from facechain.gan.data.list_files import File
+from facechain.gan.errors import DatasetError
+from facechain.media.errors import MarkError
+from facechain.media.marks.refuse_anonymized_images import RECORD_FILE, is_record, record_above
+from facechain.media.pixels.png_batch_decoder import has_only_pixels
 
 _log: Final = logging.getLogger(__name__)
 
@@ -56,9 +56,9 @@ def check_stated_origin(name: str, data: bytes) -> None:
     """Raise `DatasetError` if an image file's C2PA manifests or XMP say that it is not wholly AI-generated."""
     if has_only_pixels(data):
         return
-    from ...media.marks.manifest_builder import CONTENT
-    from ...media.marks.manifest_parser import read_registrations
-    from ...media.marks.source_type_writer import choose_source, is_composite_type
+    from facechain.media.marks.manifest_builder import CONTENT
+    from facechain.media.marks.manifest_parser import read_registrations
+    from facechain.media.marks.source_type_writer import choose_source, is_composite_type
 
     if any(CONTENT in entry for entry in read_registrations(data)):
         raise _anonymized(f"{name} is marked as an anonymised photograph")

@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from pathlib import PurePosixPath
 from typing import Final, Self
 
-from ...media.dataset.people import PERSON, PERSON_ID
-from ...media.dataset.table import CLUSTER
-from ..data.identities import PERSON_COLUMNS, normalise_name
-from ..data.placeholder_names import is_placeholder
+from facechain.gan.data.identities import PERSON_COLUMNS, normalise_name
+from facechain.gan.data.placeholder_names import is_placeholder
+from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.table import CLUSTER
 
 SOURCE: Final = "source"
 """The column with the name of the file from which an image was taken."""

@@ -6,15 +6,15 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import PurePosixPath
 
-from ...consensus.audit.model_terms import CELEBA_TERMS
-from ...media.dataset.batch_file import parse_batch_file
-from ...media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
-from ...media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
-from ..data.csv_tables import read_text
-from ..data.list_files import File
-from ..errors import ProducerError
-from ..json_files import DOCUMENT_BYTES_MAX
-from ..provenance_records import StageRecord, recorded_terms
+from facechain.consensus.audit.model_terms import CELEBA_TERMS
+from facechain.gan.data.csv_tables import read_text
+from facechain.gan.data.list_files import File
+from facechain.gan.errors import ProducerError
+from facechain.gan.json_files import DOCUMENT_BYTES_MAX
+from facechain.gan.provenance_records import StageRecord, recorded_terms
+from facechain.media.dataset.batch_file import parse_batch_file
+from facechain.media.dataset.layout import BATCH_FILE, REGISTRATION_FILE, STAGE_FILE
+from facechain.media.dataset.registration_file import FILE_BYTES_MAX, parse_registration
 
 
 def terms_in(file: File) -> str | None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from ...media.pixels.copies import CopyOptions
-from ..faces.generation import AnyGenerator, Renderer, WrittenImages, write_images
-from ..faces.image_terms import ImageTerms
-from ..faces.output_folder import record_hashes, write_terms
-from ..provenance_records import StageRecord, write_stages
+from facechain.gan.faces.generation import AnyGenerator, Renderer, WrittenImages, write_images
+from facechain.gan.faces.image_terms import ImageTerms
+from facechain.gan.faces.output_folder import record_hashes, write_terms
+from facechain.gan.provenance_records import StageRecord, write_stages
+from facechain.media.pixels.copies import CopyOptions
+
 from .provenance import generation_only
 
 

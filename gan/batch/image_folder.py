@@ -16,7 +16,15 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
-from ...media.dataset.layout import (
+from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
+from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.label_tables import LabelTables
+from facechain.gan.data.list_files import File, list_files, one_file
+from facechain.gan.data.person_folders import people_by_folder
+from facechain.gan.errors import DatasetError
+from facechain.media.dataset.layout import (
     BATCH_FILE,
     IMAGES,
     METADATA_FILE,
@@ -24,17 +32,10 @@ from ...media.dataset.layout import (
     STAGE_FILE,
     is_produced_folder,
 )
-from ...media.dataset.table import CLUSTER
-from ...media.pixels.full_depth_frame import OPAQUE, flatten
-from ...media.pixels.open_image import GREY_16, to_rgb
-from ..data.datasets import IMAGE_SUFFIXES, Pixels
-from ..data.decode_image import decode_image
-from ..data.identities import PeopleRule
-from ..data.ingest_statistics import IngestStatistics
-from ..data.label_tables import LabelTables
-from ..data.list_files import File, list_files, one_file
-from ..data.person_folders import people_by_folder
-from ..errors import DatasetError
+from facechain.media.dataset.table import CLUSTER
+from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
+from facechain.media.pixels.open_image import GREY_16, to_rgb
+
 from .folder_guards import check_locations, check_other_file, check_stated_origin
 from .folder_labels import FolderLabels
 from .folder_terms import combined_terms, terms_in

@@ -13,7 +13,7 @@ from typing import IO, Final
 
 import numpy as np
 
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
 
 IN_MEMORY_BYTES: Final = 32 * 2**20
 """A batch with fewer bytes of pixels needs no file."""

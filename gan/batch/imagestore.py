@@ -17,10 +17,10 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ...media.files.synced import make_folders, sync_files
-from ...media.system.install_hints import install_hint
-from ..errors import ImageStoreError, MissingPackageError
+from facechain.gan.errors import ImageStoreError, MissingPackageError
+from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.synced import make_folders, sync_files
+from facechain.media.system.install_hints import install_hint
 
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20

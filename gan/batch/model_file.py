@@ -6,12 +6,12 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from ...media.dataset.attachments import RecordedFile
-from ...media.dataset.layout import BATCH_FILE
-from ...media.dataset.published_model import PublishedModel
-from ..errors import CheckpointError
-from ..faces.generation import AnyGenerator
-from ..faces.load_generator import file_digest, file_format
+from facechain.gan.errors import CheckpointError
+from facechain.gan.faces.generation import AnyGenerator
+from facechain.gan.faces.load_generator import file_digest, file_format
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.dataset.published_model import PublishedModel
 
 
 def add_model_file(folder: Path, loaded: AnyGenerator) -> PublishedModel:

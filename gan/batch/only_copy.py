@@ -14,15 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from facechain.gan.errors import ProducerError
 from facechain.media.built_in_generators import (
     is_provable,
 )
-
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.layout import BATCH_FILE, IMAGES
-from ...media.errors import FileRejected
-from ...media.formats.chunks import png_chunks
-from ..errors import ProducerError
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.layout import BATCH_FILE, IMAGES
+from facechain.media.errors import FileRejected
+from facechain.media.formats.chunks import png_chunks
 
 if TYPE_CHECKING:
     from .description import BatchDescription

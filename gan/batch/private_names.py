@@ -10,11 +10,12 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from ...media.dataset.layout import IMAGES
-from ...media.dataset.table import FILE_NAME
-from ...media.files.atomic_write import Durability, write_file
-from ...media.files.synced import make_folders
-from ..faces.generation import image_name
+from facechain.gan.faces.generation import image_name
+from facechain.media.dataset.layout import IMAGES
+from facechain.media.dataset.table import FILE_NAME
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.synced import make_folders
+
 from .image_folder import ImageFolder
 
 

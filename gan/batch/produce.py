@@ -19,19 +19,32 @@ from typing import IO, TYPE_CHECKING, TypeVar
 
 import numpy as np
 
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.layout import CLUSTERING_FOLDER
-from ...media.errors import MarkError
-from ...media.files.synced import make_folders
-from ...media.watermark.interface import Watermarks, embed_in
-from ...media.watermark.registration_code import watermark_code
-from ..clusters.clustering import WITHHELD, Clustering, ClusteringOptions, SmallClusters, cluster_features
-from ..clusters.files import write_clustering
-from ..clusters.image_features import ClusterBy, open_features
-from ..data.datasets import Pixels
-from ..data.face_framing import SAMPLE_IMAGES
-from ..faces.generation import AnyGenerator, image_name
-from ..provenance_records import StageRecord, find_label, recorded_terms, terms_of, training_record
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.clusters.clustering import (
+    WITHHELD,
+    Clustering,
+    ClusteringOptions,
+    SmallClusters,
+    cluster_features,
+)
+from facechain.gan.clusters.files import write_clustering
+from facechain.gan.clusters.image_features import ClusterBy, open_features
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.face_framing import SAMPLE_IMAGES
+from facechain.gan.faces.generation import AnyGenerator, image_name
+from facechain.gan.provenance_records import (
+    StageRecord,
+    find_label,
+    recorded_terms,
+    terms_of,
+    training_record,
+)
+from facechain.media.dataset.layout import CLUSTERING_FOLDER
+from facechain.media.errors import MarkError
+from facechain.media.files.synced import make_folders
+from facechain.media.watermark.interface import Watermarks, embed_in
+from facechain.media.watermark.registration_code import watermark_code
+
 from .data_set import check_publishable, write_data_set, write_title
 from .description import open_renderer
 from .engine import Engine, LocalEngine, MarkingEngine
@@ -54,7 +67,8 @@ from .release_filter import ReleaseFilter
 from .selection import Progress, Selection, select_images
 
 if TYPE_CHECKING:
-    from ..device import Device
+    from facechain.gan.device import Device
+
     from .damaged_folder import DamagedFolder
     from .unfinished_run import UnfinishedRun
 

@@ -18,13 +18,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
-from ...consensus.latent_vectors import SEED_BYTES
-from ...consensus.statement import seed_commitment
-from ...media.dataset.folder_damage import is_damaged
-from ...media.files.synced import sync_tree
-from ...media.watermark.interface import Watermarks
-from ..errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
-from ..recognition.real_people import Progress as OpenProgress
+from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.consensus.statement import seed_commitment
+from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, FilterError, MissingPackageError
+from facechain.gan.recognition.real_people import Progress as OpenProgress
+from facechain.media.dataset.folder_damage import is_damaged
+from facechain.media.files.synced import sync_tree
+from facechain.media.watermark.interface import Watermarks
+
 from .build_release_filter import CalibratedFilter
 from .damaged_folder import CannotRepair, DamagedFolder, Submitted
 from .data_set import write_title

@@ -7,37 +7,29 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self
 
-from facechain.media.built_in_generators import (
-    built_in_generator,
-)
-
-from ...consensus.audit.model_terms import (
+from facechain.consensus.audit.model_terms import (
     CELEBA_TERMS,
     DECLARED_ORIGIN,
     FROM_PORTRAITS_TERMS,
     TERMS,
 )
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
-from ...consensus.statement import seed_commitment
-from ...media.dataset.published_model import NOT_FOR_PRIVATE
-from ...media.dataset.title import checked_title
-from ...media.marks.generator_model import VERSION_DETAIL, Model
-from ...media.pixels.copies import UNCHANGED, CopyOptions
-from ..clusters.clustering import Clustering, ClusteringOptions
-from ..clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - released under this path
-from ..data.generated_duplicates import DEFAULT_RMS_LEVELS
-from ..errors import ConfigError
-from ..faces.copy_details import details_of_copies
-from ..faces.generation import (
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_BATCH_RECORDS, MAX_VALUE_BYTES
+from facechain.consensus.statement import seed_commitment
+from facechain.gan.clusters.clustering import Clustering, ClusteringOptions
+from facechain.gan.clusters.stage_record import clustering_record as clustering_record  # noqa: PLC0414 - released under this path
+from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS
+from facechain.gan.errors import ConfigError
+from facechain.gan.faces.copy_details import details_of_copies
+from facechain.gan.faces.generation import (
     DEFAULT_MICRO_BATCH,
     AnyGenerator,
     Renderer,
     WrittenImages,
     portrait_options_for,
 )
-from ..faces.portrait_options import PortraitOptions
-from ..provenance_records import (
+from facechain.gan.faces.portrait_options import PortraitOptions
+from facechain.gan.provenance_records import (
     StageRecord,
     extend,
     find_label,
@@ -46,13 +38,21 @@ from ..provenance_records import (
     terms_of,
     training_record,
 )
+from facechain.media.built_in_generators import (
+    built_in_generator,
+)
+from facechain.media.dataset.published_model import NOT_FOR_PRIVATE
+from facechain.media.dataset.title import checked_title
+from facechain.media.marks.generator_model import VERSION_DETAIL, Model
+from facechain.media.pixels.copies import UNCHANGED, CopyOptions
+
 from .folder import EncodedImages
 from .image_folder import ImageFolder
 from .release_filter import ReleaseFilter
 from .selection import Selection
 
 if TYPE_CHECKING:
-    from ..device import Device
+    from facechain.gan.device import Device
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

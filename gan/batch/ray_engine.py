@@ -17,14 +17,15 @@ from pathlib import Path
 from typing import Any, ClassVar
 from uuid import UUID, uuid4
 
-from ...media.errors import REFUSED
-from ...media.system.resources import usable_cores
-from ...media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
-from ...media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
-from ..data.datasets import Pixels
-from ..errors import ConfigError, ProducerError
-from ..faces.generation import Renderer
-from ..faces.portrait_options import PortraitOptions
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.portrait_options import PortraitOptions
+from facechain.media.errors import REFUSED
+from facechain.media.system.resources import usable_cores
+from facechain.media.workers.ray_cluster import cluster_cores, cluster_gpus, joins_cluster
+from facechain.media.workers.ray_cluster import connected as connected  # noqa: PLC0414 - released under this path
+
 from .description import BatchDescription, check_same_faces, open_renderer, open_same_generator
 from .engine import Candidates, LocalEngine, OnDone
 from .folder import EncodedImages, encode_images, join_encoded

@@ -17,14 +17,14 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..data.datasets import FaceSet, Pixels, people_of
-from ..data.decode_image import fit
-from ..data.training_files import Coverage
-from ..recognition.face_reader import FaceReader
-from ..recognition.input_forms import INPUT_FORMS
-from ..recognition.real_people import Progress, RealPeople, Share, embed_files
-from ..recognition.recognizer_trial import try_recognizer
-from ..recognition.similarity import (
+from facechain.gan.data.datasets import FaceSet, Pixels, people_of
+from facechain.gan.data.decode_image import fit
+from facechain.gan.data.training_files import Coverage
+from facechain.gan.recognition.face_reader import FaceReader
+from facechain.gan.recognition.input_forms import INPUT_FORMS
+from facechain.gan.recognition.real_people import Progress, RealPeople, Share, embed_files
+from facechain.gan.recognition.recognizer_trial import try_recognizer
+from facechain.gan.recognition.similarity import (
     THRESHOLD_FACES_MAX,
     Embeddings,
     Floats,
@@ -36,6 +36,7 @@ from ..recognition.similarity import (
     stranger_threshold,
     unit_rows,
 )
+
 from .release_filter import (
     DEFAULT_FALSE_MATCH_RATE,
     NOT_MEASURED,

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from ..data.datasets import FaceSet, people_of
+from facechain.gan.data.datasets import FaceSet, people_of
+
 from .release_filter import MAX_FALSE_MATCH_RATE, MIN_IDENTITIES, TooFewFacesError
 
 _DEVIATIONS: Final = 2.5

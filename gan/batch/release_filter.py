@@ -22,13 +22,13 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...consensus.audit.privacy_claims import UNNAMED
-from ..clusters.feature_space import pixel_rows
-from ..data.datasets import FaceSet, Pixels, people_of
-from ..data.decode_image import fit
-from ..data.thumbnails import FULL_SIZE_MAX, THUMBNAIL_SIDE
-from ..data.training_files import Coverage
-from ..errors import FilterError
+from facechain.consensus.audit.privacy_claims import UNNAMED
+from facechain.gan.clusters.feature_space import pixel_rows
+from facechain.gan.data.datasets import FaceSet, Pixels, people_of
+from facechain.gan.data.decode_image import fit
+from facechain.gan.data.thumbnails import FULL_SIZE_MAX, THUMBNAIL_SIDE
+from facechain.gan.data.training_files import Coverage
+from facechain.gan.errors import FilterError
 
 FEATURES = "within-class-whitened-pca"
 PLAIN_FEATURES = "whitened-pca"

@@ -25,19 +25,20 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.image_records import Records
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.folder_damage import has_short_description, is_damaged
-from ...media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
-from ...media.errors import FileRejected, SigningError
-from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ...media.files.locks import file_lock
-from ...media.files.synced import make_folders
-from ..errors import BatchFolderError, ImageStoreError, ProducerError
-from ..json_files import canonical_json, read_document
-from ..provenance_records import StageRecord
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.image_records import Records
+from facechain.gan.errors import BatchFolderError, ImageStoreError, ProducerError
+from facechain.gan.json_files import canonical_json, read_document
+from facechain.gan.provenance_records import StageRecord
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.folder_damage import has_short_description, is_damaged
+from facechain.media.dataset.layout import BATCH_FILE, IMAGES, RECORDS_FILE, ROUNDS_FILE
+from facechain.media.errors import FileRejected, SigningError
+from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.locks import file_lock
+from facechain.media.files.synced import make_folders
+
 from .imagestore import ImageStore
 from .producer import BatchProducer
 from .unfinished_run import discard_unfinished, stopped_generator, unfinished_folder

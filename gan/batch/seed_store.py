@@ -21,12 +21,12 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
-from ...consensus.statement import seed_commitment
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.layout import BATCH_FILE
-from ...media.files.atomic_write import Durability, write_file
-from ...media.files.synced import make_folders, sync_files
-from ..errors import ConfigError, ProducerError
+from facechain.consensus.statement import seed_commitment
+from facechain.gan.errors import ConfigError, ProducerError
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.layout import BATCH_FILE
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.synced import make_folders, sync_files
 
 _UNWRITABLE: Final = frozenset(
     {errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.EEXIST, errno.ENOENT}

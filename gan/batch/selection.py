@@ -14,10 +14,11 @@ from typing import IO
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.latent_vectors import MAX_INDEX
-from ..data.datasets import Pixels
-from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, DuplicateFinder
-from ..errors import ConfigError, FilterError
+from facechain.consensus.latent_vectors import MAX_INDEX
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS, DuplicateFinder
+from facechain.gan.errors import ConfigError, FilterError
+
 from .candidate_log import CandidateLog
 from .engine import Candidates, Engine
 from .image_spool import ImageSpool, open_spool

@@ -10,16 +10,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from ...consensus.audit.model_terms import joined_terms
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.layout import BATCH_FILE, STAGE_FILE
-from ...media.marks.generator_model import Model
-from ..errors import ConfigError, ProducerError
-from ..faces.copy_details import is_framed_as_portrait
-from ..faces.generation import AnyGenerator, draws_portraits
-from ..faces.load_generator import find_built_in, records_naming, run_folder, start_of
-from ..faces.training_framing import training_crop, training_digest
-from ..provenance_records import StageRecord, terms_of, training_record
+from facechain.consensus.audit.model_terms import joined_terms
+from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.faces.copy_details import is_framed_as_portrait
+from facechain.gan.faces.generation import AnyGenerator, draws_portraits
+from facechain.gan.faces.load_generator import find_built_in, records_naming, run_folder, start_of
+from facechain.gan.faces.training_framing import training_crop, training_digest
+from facechain.gan.provenance_records import StageRecord, terms_of, training_record
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.layout import BATCH_FILE, STAGE_FILE
+from facechain.media.marks.generator_model import Model
+
 from .build_release_filter import RecognizerFiles, ReferenceFaces
 from .image_folder import ImageFolder
 from .provenance import declare_model

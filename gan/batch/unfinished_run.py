@@ -18,13 +18,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final
 
-from ...media.dataset.layout import MANIFEST_FILE
-from ...media.files.atomic_write import sync_folder, write_file
-from ...media.files.locks import file_lock
-from ...media.files.synced import make_folders
-from ..errors import BatchFolderError, ProducerError
-from ..faces.load_generator import file_digest
-from ..json_files import canonical_json, read_document
+from facechain.gan.errors import BatchFolderError, ProducerError
+from facechain.gan.faces.load_generator import file_digest
+from facechain.gan.json_files import canonical_json, read_document
+from facechain.media.dataset.layout import MANIFEST_FILE
+from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.media.files.locks import file_lock
+from facechain.media.files.synced import make_folders
+
 from .description import BatchDescription
 from .folder import building_path
 from .image_spool import ImageSpool

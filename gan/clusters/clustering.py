@@ -14,9 +14,10 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from ..data.datasets import Pixels
-from ..errors import ConfigError, check_range
-from ..model.latents import derive_seed
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError, check_range
+from facechain.gan.model.latents import derive_seed
+
 from .face_attributes import FACTORS, FaceFeatures
 from .feature_space import Floats, allocate, fit_components, principal_components, project
 from .image_features import PIXEL_SPACE, FaceFraming, FeatureOptions, Features, Rows, open_features

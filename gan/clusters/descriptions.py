@@ -11,8 +11,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
-from ..model.portrait_code import YAW_UNIT
+from facechain.gan.model.portrait_code import YAW_UNIT
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
+
 from .clustering import WITHHELD, Clustering
 from .face_attributes import AGE, MALE, YAW
 

@@ -11,8 +11,11 @@ from typing import Final
 
 import numpy as np
 
-from ...media.anonymization.alignment import Placement
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.face_framing import FaceFraming, fixed_placement
+from facechain.gan.recognition.main_face import find_main_face
+from facechain.media.anonymization.alignment import Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     FACE,
     MARGIN,
     PADDED_SIDE,
@@ -21,12 +24,10 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     scaled,
     to_planes,
 )
-from ...media.anonymization.detection.yunet import open_detector
-from ...media.anonymization.painter import SHIPPED_MODEL
-from ...media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
-from ..data.datasets import Pixels
-from ..data.face_framing import FaceFraming, fixed_placement
-from ..recognition.main_face import find_main_face
+from facechain.media.anonymization.detection.yunet import open_detector
+from facechain.media.anonymization.painter import SHIPPED_MODEL
+from facechain.media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
+
 from .feature_space import Floats
 
 WEIGHTS: Final = {"male": 2.0, "older": 1.0, "yaw": 1.5, "pitch": 0.5, "smile": 0.5, "glasses": 0.5}

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
 
 FIT_SAMPLE = 20_000
 CHUNK_IMAGES = 8_192

@@ -13,9 +13,15 @@ from typing import Protocol
 import numpy as np
 from PIL import Image
 
-from ...media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE as DESCRIPTIONS_FILE
-from ...media.dataset.layout import CLUSTER_LABELS_FILE as LABELS_FILE
-from ...media.dataset.layout import (
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.decode_image import fit
+from facechain.gan.errors import MissingPackageError
+from facechain.gan.faces.contact_sheets import FACE_SIDE, captioned_sheet
+from facechain.gan.model.latents import derive_seed
+from facechain.gan.plots import cluster_composition, cluster_scatter, size_histogram
+from facechain.media.dataset.layout import CLUSTER_DESCRIPTIONS_FILE as DESCRIPTIONS_FILE
+from facechain.media.dataset.layout import CLUSTER_LABELS_FILE as LABELS_FILE
+from facechain.media.dataset.layout import (
     CLUSTERS_FILE,
     COMPOSITION_FILE,
     HISTOGRAM_FILE,
@@ -23,16 +29,11 @@ from ...media.dataset.layout import (
     SCATTER_FILE,
     UMAP_FILE,
 )
-from ...media.files.atomic_write import write_atomically
-from ...media.files.spreadsheet_cells import without_formula
-from ...media.files.synced import make_folders
-from ...media.system.install_hints import install_hint
-from ..data.datasets import Pixels
-from ..data.decode_image import fit
-from ..errors import MissingPackageError
-from ..faces.contact_sheets import FACE_SIDE, captioned_sheet
-from ..model.latents import derive_seed
-from ..plots import cluster_composition, cluster_scatter, size_histogram
+from facechain.media.files.atomic_write import write_atomically
+from facechain.media.files.spreadsheet_cells import without_formula
+from facechain.media.files.synced import make_folders
+from facechain.media.system.install_hints import install_hint
+
 from .clustering import WITHHELD, Clustering
 from .descriptions import CATEGORIES, describe_clusters
 from .feature_space import Floats

@@ -16,10 +16,11 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..data.datasets import Pixels
-from ..data.face_framing import FaceFraming as FaceFraming  # noqa: PLC0414 - the type of an option
-from ..data.face_framing import recognise_framing
-from ..data.thumbnails import THUMBNAIL_SIDE, is_large, thumbnail
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.face_framing import FaceFraming as FaceFraming  # noqa: PLC0414 - the type of an option
+from facechain.gan.data.face_framing import recognise_framing
+from facechain.gan.data.thumbnails import THUMBNAIL_SIDE, is_large, thumbnail
+
 from .face_attributes import FaceFeatures
 
 PIXEL_SPACE: Final = "pca-of-pixels"

@@ -14,8 +14,9 @@ from enum import StrEnum
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.system.install_hints import install_hint
-from ..errors import MissingPackageError
+from facechain.gan.errors import MissingPackageError
+from facechain.media.system.install_hints import install_hint
+
 from .feature_space import Floats
 
 MINI_BATCH = 4_096

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..model.latents import derive_seed
+from facechain.gan.model.latents import derive_seed
+
 from .clustering import WITHHELD, Clustering
 
 SILHOUETTE_SAMPLE = 5_000

@@ -7,9 +7,10 @@ import hashlib
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import MAX_VALUE_BYTES
-from ..provenance_records import StageRecord, make_record
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_VALUE_BYTES
+from facechain.gan.provenance_records import StageRecord, make_record
+
 from .clustering import Clustering, ClusteringOptions
 from .quality import measure_quality
 

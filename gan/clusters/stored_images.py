@@ -9,13 +9,14 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
-from ..data.datasets import ARRAY_SUFFIX, FaceSet, Pixels, open_array, open_dataset
-from ..data.decode_image import decode_image
-from ..data.face_framing import SAMPLE_IMAGES
-from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import list_files
-from ..data.thumbnails import thumbnail
-from ..errors import DatasetError
+from facechain.gan.data.datasets import ARRAY_SUFFIX, FaceSet, Pixels, open_array, open_dataset
+from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.face_framing import SAMPLE_IMAGES
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import list_files
+from facechain.gan.data.thumbnails import thumbnail
+from facechain.gan.errors import DatasetError
+
 from .clustering import Clustering, ClusteringOptions, cluster_features, cluster_images
 from .face_attributes import FaceFeatures
 from .image_features import ClusterBy, open_features

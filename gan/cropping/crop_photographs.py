@@ -21,19 +21,20 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from PIL import Image
 
-from ...media.anonymization.anonymization_json import SHEET_FILE
-from ...media.anonymization.anonymize_folder import RefusedFile
-from ...media.anonymization.detection import FaceSearch
-from ...media.anonymization.strip_metadata import read_bare
-from ...media.errors import ExplainedError, TargetExistsError
-from ...media.files.image_finder import FoundImage
-from ...media.pixels.limits import ImageRejected
-from ..data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels
-from ..data.identities import IdentityResolver, PeopleRule, PeopleSource, normalise_name
-from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import File, list_files
-from ..data.person_folders import check_folders_are_people
-from ..errors import DatasetError
+from facechain.gan.data.datasets import IMAGE_SUFFIXES, FaceSet, Pixels
+from facechain.gan.data.identities import IdentityResolver, PeopleRule, PeopleSource, normalise_name
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import File, list_files
+from facechain.gan.data.person_folders import check_folders_are_people
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.anonymization_json import SHEET_FILE
+from facechain.media.anonymization.anonymize_folder import RefusedFile
+from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.anonymization.strip_metadata import read_bare
+from facechain.media.errors import ExplainedError, TargetExistsError
+from facechain.media.files.image_finder import FoundImage
+from facechain.media.pixels.limits import ImageRejected
+
 from .duplicate_faces import Fingerprint, KnownFaces, hash_of, is_unchanged
 from .face_crops import CropOptions, DropReason, crop_faces
 from .output_folder import GROUP, SINGLE, CropFolder, PhotographEntry, StoredCrop

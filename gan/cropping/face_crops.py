@@ -13,13 +13,13 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ...media.anonymization.alignment import LANDMARKS, Array, Placement
-from ...media.anonymization.cover_reasons import FillReason
-from ...media.anonymization.crop_geometry_and_attributes import SIDE
-from ...media.anonymization.detection import Face, FaceSearch
-from ...media.anonymization.detection.candidates import NO_RECHECK_CONFIDENCE
-from ...media.anonymization.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
+from facechain.media.anonymization.alignment import LANDMARKS, Array, Placement
+from facechain.media.anonymization.cover_reasons import FillReason
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.detection import Face, FaceSearch
+from facechain.media.anonymization.detection.candidates import NO_RECHECK_CONFIDENCE
+from facechain.media.anonymization.new_face_checks import CONFIDENCE_MIN, FACE_WIDTH
 
 ZOOM: Final = 1.04
 """Factor by which to zoom in on an aligned face, so that it is framed as in the CelebA data set.

@@ -22,18 +22,19 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.anonymization.anonymization_json import SHEET_FILE
-from ...media.anonymization.contact_sheet import figure, sheet_page
-from ...media.anonymization.output_listings import check_empty
-from ...media.errors import TargetExistsError
-from ...media.files.atomic_write import write_file
-from ...media.files.result_folder import ResultFolder
-from ...media.files.spreadsheet_cells import without_formula
-from ...media.files.synced import sync_tree
-from ..data.csv_tables import read_table, split_cell_lines
-from ..data.identities import LABELS_NAME
-from ..data.list_files import one_file
-from ..data.placeholder_names import is_placeholder
+from facechain.gan.data.csv_tables import read_table, split_cell_lines
+from facechain.gan.data.identities import LABELS_NAME
+from facechain.gan.data.list_files import one_file
+from facechain.gan.data.placeholder_names import is_placeholder
+from facechain.media.anonymization.anonymization_json import SHEET_FILE
+from facechain.media.anonymization.contact_sheet import figure, sheet_page
+from facechain.media.anonymization.output_listings import check_empty
+from facechain.media.errors import TargetExistsError
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.result_folder import ResultFolder
+from facechain.media.files.spreadsheet_cells import without_formula
+from facechain.media.files.synced import sync_tree
+
 from .duplicate_faces import Fingerprint
 from .face_crops import CropOptions
 

@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import IO, Final
 
-from ...media.files.text_tables import SAMPLE_BYTES, CsvRows, Dialect, detect_dialect, detect_encoding
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.files.text_tables import SAMPLE_BYTES, CsvRows, Dialect, detect_dialect, detect_encoding
+
 from .list_files import File
 
 MAX_TABLE_BYTES: Final = 2**30

@@ -14,8 +14,9 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.formats.identification import SUFFIXES
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.formats.identification import SUFFIXES
+
 from .decode_dataset import MAX_IMAGES, ImageLoader, Progress
 from .decode_image import Cut
 from .decode_image import Pixels as Pixels  # noqa: PLC0414 - the type of `FaceSet.images`

@@ -14,8 +14,9 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from ...media.formats.identification import PHOTOGRAPHS, SUFFIXES
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.formats.identification import PHOTOGRAPHS, SUFFIXES
+
 from .decode_image import Cut, Pixels, decode_image, fit
 from .ingest_statistics import COPY, IngestStatistics
 from .list_files import File

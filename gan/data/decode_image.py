@@ -18,7 +18,8 @@ from PIL import Image, ImageChops
 from PIL.JpegImagePlugin import get_sampling
 from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
 
-from ...media.pixels.open_image import (
+from facechain.gan.errors import DatasetError
+from facechain.media.pixels.open_image import (
     ORIENTATION,
     TURNS,
     ImageUnreadable,
@@ -27,7 +28,6 @@ from ...media.pixels.open_image import (
     open_with_pillow,
     to_rgb,
 )
-from ..errors import DatasetError
 
 if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile

@@ -15,11 +15,12 @@ from typing import Final, Self
 import cv2
 from PIL import Image
 
-from ...media.anonymization.alignment import Placement
-from ...media.anonymization.crop_geometry_and_attributes import SIDE
-from ...media.anonymization.detection.crop_alignment_check import fits_framing
-from ...media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.alignment import Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.detection.crop_alignment_check import fits_framing
+from facechain.media.anonymization.detection.whole_image_as_face import CELEBA_SIZE, aligned_placement
+
 from .datasets import FaceSet
 from .decode_image import Cut, Pixels, decode_image, fit
 from .ingest_statistics import IngestStatistics

@@ -17,9 +17,10 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ...media.anonymization.alignment import Array, Placement
-from ...media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE_GROUPS
+
 from .csv_tables import CsvRow, read_table
 from .decode_image import Pixels, decode_image
 from .ingest_statistics import IngestStatistics

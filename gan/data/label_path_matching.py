@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
-from ...media.files.file_names import comparable_path
+from facechain.media.files.file_names import comparable_path
 
 Value = TypeVar("Value", bound=Hashable)
 

@@ -16,8 +16,9 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
 
-from ...media.files.text_tables import json_rows
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.files.text_tables import json_rows
+
 from .csv_tables import MAX_TABLE_BYTES, Columns, first_line, read_table, read_text, split_cell_lines
 from .identities import PERSON_COLUMNS
 from .ingest_statistics import IngestStatistics

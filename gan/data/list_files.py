@@ -14,11 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from ...media.errors import FileRejected
-from ...media.files.file_sources import FILES_MAX, FolderSource, ZipSource
-from ...media.files.nested_archives import Location, walk_container
-from ...media.files.zip_archive import ArchiveUnreadable, open_zip
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_sources import FILES_MAX, FolderSource, ZipSource
+from facechain.media.files.nested_archives import Location, walk_container
+from facechain.media.files.zip_archive import ArchiveUnreadable, open_zip
+
 from .ingest_statistics import LINKED, SPECIAL, SYSTEM, IngestStatistics
 
 MAX_FILES: Final = FILES_MAX

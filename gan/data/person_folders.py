@@ -13,7 +13,8 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+
 from .datasets import FaceSet
 from .identities import (
     LABELS_NAME,

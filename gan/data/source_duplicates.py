@@ -13,7 +13,8 @@ from typing import Final
 
 import numpy as np
 
-from ...media.files.file_names import comparable_path
+from facechain.media.files.file_names import comparable_path
+
 from .decode_image import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8

@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ...consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
-from ...consensus.base.hashing import sha256
-from ...media.files.atomic_write import write_file
-from ...media.files.synced import make_folders
-from ..errors import ProducerError
-from ..json_files import read_document
+from facechain.consensus.audit.privacy_claims import REFERENCE, REFERENCE_LACKS, START_DATA, FilterReference
+from facechain.consensus.base.hashing import sha256
+from facechain.gan.errors import ProducerError
+from facechain.gan.json_files import read_document
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.synced import make_folders
+
 from .datasets import FaceSet
 
 DATASET_FILE: Final = "dataset.json"

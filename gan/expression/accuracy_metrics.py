@@ -12,8 +12,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import DatasetError
-from ..metrics import results_and_intervals
+from facechain.gan.errors import DatasetError
+from facechain.gan.metrics import results_and_intervals
+
 from .classes import CLASSES
 from .inference import Probabilities
 

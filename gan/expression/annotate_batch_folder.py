@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ...media.dataset.layout import EXPRESSIONS_FILE
-from ..device import Device
-from ..errors import DatasetError
+from facechain.gan.device import Device
+from facechain.gan.errors import DatasetError
+from facechain.media.dataset.layout import EXPRESSIONS_FILE
+
 from .checkpoints import LoadedClassifier
 from .dataset import LabelledFaces
 from .inference import predict

@@ -13,9 +13,10 @@ from typing import Final
 
 import torch
 
-from ..errors import CheckpointError, ConfigError
-from ..model.checkpoints import read_model, write_model
-from ..model.json_fields import read_fields
+from facechain.gan.errors import CheckpointError, ConfigError
+from facechain.gan.model.checkpoints import read_model, write_model
+from facechain.gan.model.json_fields import read_fields
+
 from .classes import CLASSES
 from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier

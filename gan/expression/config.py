@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from ..errors import ConfigError, check_range
-from ..model.config import check_batch
-from ..model.json_fields import parse_fields
+from facechain.gan.errors import ConfigError, check_range
+from facechain.gan.model.config import check_batch
+from facechain.gan.model.json_fields import parse_fields
 
 MIN_CROP: Final = 16
 MAX_RESOLUTION: Final = 128

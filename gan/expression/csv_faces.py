@@ -10,10 +10,11 @@ from typing import Final
 
 import numpy as np
 
-from ..data.csv_tables import CsvRow, read_table
-from ..data.decode_image import Pixels
-from ..data.list_files import File
-from ..errors import DatasetError
+from facechain.gan.data.csv_tables import CsvRow, read_table
+from facechain.gan.data.decode_image import Pixels
+from facechain.gan.data.list_files import File
+from facechain.gan.errors import DatasetError
+
 from .labels import CLASS_COLUMNS, ExpressionLabel, row_label, usage_by_folder, usage_by_name
 
 PIXELS: Final = "pixels"

@@ -16,11 +16,12 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..data.decode_dataset import ImageLoader, TrainingSplit
-from ..data.decode_image import Pixels
-from ..data.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
-from ..data.list_files import File, list_files, one_file
-from ..errors import DatasetError
+from facechain.gan.data.decode_dataset import ImageLoader, TrainingSplit
+from facechain.gan.data.decode_image import Pixels
+from facechain.gan.data.ingest_statistics import COPY, NO_CLASS, UNDECIDED, IngestStatistics
+from facechain.gan.data.list_files import File, list_files, one_file
+from facechain.gan.errors import DatasetError
+
 from .classes import CLASS_NUMBERS
 from .csv_faces import TABLE_SUFFIX, read_faces
 from .labels import SELECTION as SELECTION  # noqa: PLC0414 - a value of `LabelledFaces.usages`

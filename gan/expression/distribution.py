@@ -11,7 +11,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import DatasetError
+from facechain.gan.errors import DatasetError
+
 from .accuracy_metrics import Z_95, Interval, wilson
 from .classes import CLASSES
 from .inference import Probabilities

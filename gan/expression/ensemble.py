@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from ..errors import ConfigError
+from facechain.gan.errors import ConfigError
+
 from .checkpoints import LoadedClassifier, load_classifier, save_classifier
 
 

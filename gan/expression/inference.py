@@ -19,9 +19,10 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from ..data.datasets import Pixels
-from ..device import Device, torch_threads
-from ..errors import DatasetError
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.device import Device, torch_threads
+from facechain.gan.errors import DatasetError
+
 from .augment import centre_crop, standardize
 from .classes import CLASSES
 from .config import ClassifierConfig

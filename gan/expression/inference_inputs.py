@@ -11,12 +11,13 @@ from typing import Final
 
 import numpy as np
 
-from ...media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, STAGE_FILE, is_produced_folder
-from ..data.datasets import IMAGE_SUFFIXES
-from ..data.decode_image import decode_image
-from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import MAX_ENTRY_BYTES, open_archive
-from ..errors import DatasetError
+from facechain.gan.data.datasets import IMAGE_SUFFIXES
+from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import MAX_ENTRY_BYTES, open_archive
+from facechain.gan.errors import DatasetError
+from facechain.media.dataset.layout import BATCH_FILE, IMAGES, MANIFEST_FILE, STAGE_FILE, is_produced_folder
+
 from .dataset import UNLABELLED, LabelledFaces, open_faces, to_grey
 from .labels import UNKNOWN_USAGE
 

@@ -13,12 +13,13 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
 
-from ..data.csv_tables import Columns, CsvRow, first_line, read_table
-from ..data.identities import LABELS_NAME
-from ..data.ingest_statistics import IngestStatistics
-from ..data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
-from ..data.list_files import File
-from ..errors import DatasetError
+from facechain.gan.data.csv_tables import Columns, CsvRow, first_line, read_table
+from facechain.gan.data.identities import LABELS_NAME
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.label_path_matching import FILE_COLUMNS, TableValues, fill_gaps
+from facechain.gan.data.list_files import File
+from facechain.gan.errors import DatasetError
+
 from .classes import CLASS_NUMBERS, CLASSES
 
 TRAINING: Final = "Training"

@@ -14,7 +14,8 @@ from typing import cast
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ..errors import ConfigError
+from facechain.gan.errors import ConfigError
+
 from .classes import CLASSES
 from .config import ClassifierConfig, Trunk
 from .resnet import ResNetTrunk

@@ -15,10 +15,11 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.files.atomic_write import write_atomically
-from ..data.decode_dataset import MAX_IMAGES
-from ..errors import DatasetError
-from ..json_files import canonical_json
+from facechain.gan.data.decode_dataset import MAX_IMAGES
+from facechain.gan.errors import DatasetError
+from facechain.gan.json_files import canonical_json
+from facechain.media.files.atomic_write import write_atomically
+
 from .classes import CLASSES
 
 FORMAT: Final = "facechain-expressions-1"

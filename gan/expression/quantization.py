@@ -12,7 +12,7 @@ from typing import Final
 import torch
 from torch import Tensor
 
-from ..errors import CheckpointError
+from facechain.gan.errors import CheckpointError
 
 STEP: Final = ".step"
 LEVELS: Final = 127

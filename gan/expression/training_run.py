@@ -16,13 +16,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ...media.files.atomic_write import write_atomically
-from ...media.files.synced import make_folders, sync_files
-from ..data.dataset_comparison import FILES, differences
-from ..device import Device
-from ..errors import ConfigError, DatasetError
-from ..json_files import canonical_json, read_document, read_rows, write_rows
-from ..model.checkpoints import (
+from facechain.gan.data.dataset_comparison import FILES, differences
+from facechain.gan.device import Device
+from facechain.gan.errors import ConfigError, DatasetError
+from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
+from facechain.gan.model.checkpoints import (
     STATE_FILE,
     checkpoint_folder,
     drop_old_states,
@@ -30,6 +28,9 @@ from ..model.checkpoints import (
     save_state,
     state_to_resume,
 )
+from facechain.media.files.atomic_write import write_atomically
+from facechain.media.files.synced import make_folders, sync_files
+
 from .accuracy_metrics import confusion_matrix, macro_f1
 from .checkpoints import EXPRESSION_FILE, load_classifier, save_classifier
 from .config import ExpressionConfig, to_json

@@ -17,13 +17,14 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..device import Device
-from ..errors import CheckpointError, DatasetError, TrainingDivergedError
-from ..model.checkpoints import state_tensors
-from ..model.config import differences
-from ..model.ema import AveragedModel
-from ..model.resnet_weights import open_resnet_weights
-from ..training.batch_order import batch_indices
+from facechain.gan.device import Device
+from facechain.gan.errors import CheckpointError, DatasetError, TrainingDivergedError
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.gan.model.config import differences
+from facechain.gan.model.ema import AveragedModel
+from facechain.gan.model.resnet_weights import open_resnet_weights
+from facechain.gan.training.batch_order import batch_indices
+
 from .augment import augment, standardize
 from .checkpoints import LoadedClassifier
 from .config import ExpressionConfig, Optimizer, from_json, to_json

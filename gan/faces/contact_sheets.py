@@ -12,8 +12,9 @@ from dataclasses import dataclass
 import numpy as np
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
-from ..data.datasets import Pixels
-from ..errors import ConfigError
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError
+
 from .generation import encode_png
 
 HASH_DIGITS = 8

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from ...media.pixels.copies import CopyOptions
+from facechain.media.pixels.copies import CopyOptions
 
 _BORDER: Final = " with a border"
 

@@ -20,19 +20,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
-from ...consensus.latent_vectors import MAX_INDEX
-from ...media.dataset.layout import MANIFEST_FILE
-from ...media.dataset.people import portrait_columns
-from ...media.dataset.table import FILE_NAME, write_metadata
-from ...media.files.atomic_write import write_atomically
-from ...media.files.synced import make_folders, sync_files
-from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from ...media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
-from ...media.system.resources import spare_memory_bytes, usable_cores
-from ..data.datasets import HALF_RANGE, Pixels
-from ..errors import ConfigError, check_range
-from ..json_files import canonical_json
-from ..model.latents import latent_batch
+from facechain.consensus.latent_vectors import MAX_INDEX
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.errors import ConfigError, check_range
+from facechain.gan.json_files import canonical_json
+from facechain.gan.model.latents import latent_batch
+from facechain.media.dataset.layout import MANIFEST_FILE
+from facechain.media.dataset.people import portrait_columns
+from facechain.media.dataset.table import FILE_NAME, write_metadata
+from facechain.media.files.atomic_write import write_atomically
+from facechain.media.files.synced import make_folders, sync_files
+from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
+from facechain.media.pixels.png_encoding import encode_png as encode_png  # noqa: PLC0414 - released under this path
+from facechain.media.system.resources import spare_memory_bytes, usable_cores
+
 from .call_memory import calls_that_fit, measure_call
 from .onnx_generator import Floats, OnnxGenerator, OnnxRenderer
 from .output_folder import MANIFEST_FORMAT as MANIFEST_FORMAT  # noqa: PLC0414 - released under this path
@@ -42,8 +43,8 @@ from .portrait_options import PortraitOptions, portrait_codes
 if TYPE_CHECKING:
     import torch
 
-    from ..device import Device
-    from ..model.checkpoints import LoadedGenerator
+    from facechain.gan.device import Device
+    from facechain.gan.model.checkpoints import LoadedGenerator
 
 AnyGenerator: TypeAlias = "LoadedGenerator | OnnxGenerator"
 JobT = TypeVar("JobT")

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from ...consensus.audit.model_terms import CELEBA_TERMS, FROM_PORTRAITS_TERMS
-from ...media.dataset.card import CELEBA_CREDIT, FAIRFACE_CREDIT, PORTRAITS_LICENSE, PORTRAITS_TERMS
-from ..provenance_records import StageRecord, recorded_terms
+from facechain.consensus.audit.model_terms import CELEBA_TERMS, FROM_PORTRAITS_TERMS
+from facechain.gan.provenance_records import StageRecord, recorded_terms
+from facechain.media.dataset.card import CELEBA_CREDIT, FAIRFACE_CREDIT, PORTRAITS_LICENSE, PORTRAITS_TERMS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,18 +14,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_NAME_BYTES
+from facechain.gan.errors import CheckpointError
+from facechain.gan.json_files import DOCUMENT_BYTES_MAX
+from facechain.gan.provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
 from facechain.media.built_in_generators import (
     CELEBA_32,
     GENERATORS,
 )
+from facechain.media.dataset.layout import STAGE_FILE
 
-from ...consensus.audit.model_terms import TRAINED_FROM, trained_from
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import MAX_NAME_BYTES
-from ...media.dataset.layout import STAGE_FILE
-from ..errors import CheckpointError
-from ..json_files import DOCUMENT_BYTES_MAX
-from ..provenance_records import StageRecord, make_details, make_record, read_stages, write_stages
 from .onnx_generator import (
     EXPORT_HINT,
     METADATA_KEY,
@@ -36,7 +36,8 @@ from .onnx_generator import (
 )
 
 if TYPE_CHECKING:
-    from ..model.checkpoints import LoadedGenerator
+    from facechain.gan.model.checkpoints import LoadedGenerator
+
     from .generation import AnyGenerator
 
 ASSETS = Path(__file__).parents[1] / "assets"
@@ -56,7 +57,7 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
 
     If `checkpoint` is None, `celeba-32` is loaded.
     """
-    from ..model.checkpoints import load_generator
+    from facechain.gan.model.checkpoints import load_generator
 
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
@@ -210,7 +211,7 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
     """
     import torch
 
-    from ..model.checkpoints import load_generator, save_generator
+    from facechain.gan.model.checkpoints import load_generator, save_generator
 
     loaded = load_generator(source)
     target = folder / SAFETENSORS_FILE

@@ -19,16 +19,17 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.audit.model_terms import TRAINED_FROM
-from ...media.formats.onnx_file import OnnxRefused, check_onnx
-from ...media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
-from ...media.system.gpus import is_gpu_expected
-from ...media.system.resources import resident_bytes
-from ..data.datasets import HALF_RANGE, Pixels
-from ..data.identities import PeopleRule
-from ..errors import CheckpointError, ConfigError, ProducerError, check_range
-from ..model import portrait_code
-from ..model.latents import latent_batch
+from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.errors import CheckpointError, ConfigError, ProducerError, check_range
+from facechain.gan.model import portrait_code
+from facechain.gan.model.latents import latent_batch
+from facechain.media.formats.onnx_file import OnnxRefused, check_onnx
+from facechain.media.onnx_network import CudaUnavailableError, OnnxNetwork, runtime_version
+from facechain.media.system.gpus import is_gpu_expected
+from facechain.media.system.resources import resident_bytes
+
 from .portrait_options import PortraitOptions, portrait_codes
 from .value_range import check_value_range
 

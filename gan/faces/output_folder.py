@@ -19,20 +19,21 @@ from typing import Any, Final
 
 import numpy as np
 
-from ...media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
-from ...media.dataset.people import PERSON, PERSON_ID
-from ...media.dataset.table import FILE_NAME
-from ...media.files.atomic_write import write_file
-from ...media.files.cut_short import is_cut_short
-from ...media.pixels.limits import ImageRejected
-from ...media.pixels.pixel_hashing import decode_image
-from ...media.pixels.png_encoding import encode_png
-from ...media.portraits.options import ATTRIBUTES
-from ..data.datasets import Pixels
-from ..errors import ConfigError, ProducerError
-from ..json_files import canonical_json, read_document
-from ..provenance_records import FORMAT as STAGES_FORMAT
-from ..provenance_records import StageRecord
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.json_files import canonical_json, read_document
+from facechain.gan.provenance_records import FORMAT as STAGES_FORMAT
+from facechain.gan.provenance_records import StageRecord
+from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, METADATA_FILE, STAGE_FILE, TERMS_FILE
+from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.table import FILE_NAME
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.cut_short import is_cut_short
+from facechain.media.pixels.limits import ImageRejected
+from facechain.media.pixels.pixel_hashing import decode_image
+from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.portraits.options import ATTRIBUTES
+
 from .image_terms import ImageTerms, is_own_text
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"

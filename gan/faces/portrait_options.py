@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ...media.portraits.codes import portrait_codes
-from ...media.portraits.labels import GLASSES_ONE_IN, INFANTS, PortraitRequest, portrait_request
-from ...media.portraits.options import MAX_PER_PERSON, SAMPLING, PortraitOptions
+from facechain.media.portraits.codes import portrait_codes
+from facechain.media.portraits.labels import GLASSES_ONE_IN, INFANTS, PortraitRequest, portrait_request
+from facechain.media.portraits.options import MAX_PER_PERSON, SAMPLING, PortraitOptions
 
 __all__ = [
     "GLASSES_ONE_IN",

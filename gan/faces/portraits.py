@@ -9,14 +9,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.latent_vectors import MAX_INDEX, SEED_BYTES
-from ...media.dataset.people import portrait_columns
-from ...media.pixels.copies import UNCHANGED, CopyOptions, make_copy
-from ...media.portraits.options import PortraitOptions
-from ...media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
-from ...media.regeneration import render_portrait
-from ..errors import ConfigError, check_range
-from ..model.latents import parse_seed
+from facechain.consensus.latent_vectors import MAX_INDEX, SEED_BYTES
+from facechain.gan.errors import ConfigError, check_range
+from facechain.gan.model.latents import parse_seed
+from facechain.media.dataset.people import portrait_columns
+from facechain.media.pixels.copies import UNCHANGED, CopyOptions, make_copy
+from facechain.media.portraits.options import PortraitOptions
+from facechain.media.portraits.recipe import PORTRAITS_SHA256, PortraitRecipe
+from facechain.media.regeneration import render_portrait
 
 
 class Portraits:

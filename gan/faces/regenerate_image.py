@@ -14,22 +14,22 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError
 from facechain.media.built_in_generators import (
     is_provable,
 )
+from facechain.media.errors import MarkError
+from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
+from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.watermark.embedding import check_size
+from facechain.media.watermark.embedding_v1 import embed_v1
+from facechain.media.watermark.interface import BuiltInWatermarks, embed_in
+from facechain.media.watermark.registration_code import watermark_code
+from facechain.media.watermark.strength import WatermarkStrength
+from facechain.media.watermark.trustmark import LEAST_SIDE
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
 
-from ...media.errors import MarkError
-from ...media.pixels.pixel_hashing import Pixels as DecodedImage
-from ...media.pixels.pixel_hashing import pixel_hash
-from ...media.watermark.embedding import check_size
-from ...media.watermark.embedding_v1 import embed_v1
-from ...media.watermark.interface import BuiltInWatermarks, embed_in
-from ...media.watermark.registration_code import watermark_code
-from ...media.watermark.strength import WatermarkStrength
-from ...media.watermark.trustmark import LEAST_SIDE
-from ...media.watermark.trustmark_reader import TrustMarkReader
-from ..data.datasets import Pixels
-from ..errors import ConfigError
 from .generation import Renderer, portrait_options_for
 from .load_generator import BUILT_IN, file_digest, find_built_in, find_generator, open_any_generator
 from .onnx_generator import OnnxGenerator

@@ -8,9 +8,9 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from ..device import Device, full_precision, open_device, torch_threads
-from ..model.checkpoints import LoadedGenerator
-from ..model.matrix_convolutions import use_fast_cpu_layers
+from facechain.gan.device import Device, full_precision, open_device, torch_threads
+from facechain.gan.model.checkpoints import LoadedGenerator
+from facechain.gan.model.matrix_convolutions import use_fast_cpu_layers
 
 
 class TorchRenderer:

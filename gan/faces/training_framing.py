@@ -12,12 +12,13 @@ from typing import Final
 
 import numpy as np
 
-from ...consensus.enums_and_permissions import StageType
-from ..data.datasets import FaceSet
-from ..data.face_framing import FaceFraming, SquareCrop, framed_like_portraits, recognise_framing
-from ..errors import CheckpointError
-from ..model.portrait_code import SIDE
-from ..provenance_records import StageRecord
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.data.face_framing import FaceFraming, SquareCrop, framed_like_portraits, recognise_framing
+from facechain.gan.errors import CheckpointError
+from facechain.gan.model.portrait_code import SIDE
+from facechain.gan.provenance_records import StageRecord
+
 from .onnx_generator import OnnxGenerator
 
 CROP_KEY: Final = "training_crop"

@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import CheckpointError
+from facechain.gan.errors import CheckpointError
 
 FAR_OUTSIDE: Final = 2.5
 OUTSIDE: Final = 1.5

@@ -15,11 +15,11 @@ from typing import Final
 import torch
 from torch import Tensor
 
-from ...media.files.hub_download import download_once
-from ...media.system.install_hints import install_hint
-from ..device import CPU
-from ..errors import CheckpointError, MissingPackageError
-from ..model.efficientnet import normalized
+from facechain.gan.device import CPU
+from facechain.gan.errors import CheckpointError, MissingPackageError
+from facechain.gan.model.efficientnet import normalized
+from facechain.media.files.hub_download import download_once
+from facechain.media.system.install_hints import install_hint
 
 REPOSITORY: Final = "facebook/dinov2-small"
 """The model's repository at huggingface.co. Its licence is Apache-2.0."""

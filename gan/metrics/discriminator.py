@@ -19,8 +19,9 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.device import Device
+
 from .results_and_intervals import normal_interval, wilson
 
 BATCH = 256

@@ -9,21 +9,22 @@ from pathlib import Path
 
 import numpy as np
 
-from ...consensus.enums_and_permissions import StageType
-from ...media.files.atomic_write import write_atomically
-from ...media.files.synced import make_folders
-from ..data.datasets import FaceSet, Pixels, split_by_identity
-from ..data.decode_image import RESIZER
-from ..device import Device, full_precision
-from ..errors import CheckpointError, DatasetError
-from ..faces.generation import AnyGenerator
-from ..faces.onnx_generator import OnnxGenerator
-from ..json_files import canonical_json
-from ..model.checkpoints import load_state, newest_state, state_tensors
-from ..model.config import LossKind, from_json
-from ..model.networks import make_discriminator
-from ..plots import histogram_comparison, roc_curve
-from ..provenance_records import StageRecord, find_label, make_details
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.data.decode_image import RESIZER
+from facechain.gan.device import Device, full_precision
+from facechain.gan.errors import CheckpointError, DatasetError
+from facechain.gan.faces.generation import AnyGenerator
+from facechain.gan.faces.onnx_generator import OnnxGenerator
+from facechain.gan.json_files import canonical_json
+from facechain.gan.model.checkpoints import load_state, newest_state, state_tensors
+from facechain.gan.model.config import LossKind, from_json
+from facechain.gan.model.networks import make_discriminator
+from facechain.gan.plots import histogram_comparison, roc_curve
+from facechain.gan.provenance_records import StageRecord, find_label, make_details
+from facechain.media.files.atomic_write import write_atomically
+from facechain.media.files.synced import make_folders
+
 from .discriminator import DiscriminatorMetrics, discriminator_scores, evaluate_discriminator
 from .extractors import FeatureNetwork
 from .feature_metrics import Sample, compare, inception_score

@@ -17,15 +17,16 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...media.system.install_hints import install_hint
-from ..data.datasets import Pixels
-from ..device import CPU, full_precision
-from ..errors import ConfigError, MissingPackageError
-from ..model import face_embedding
-from ..model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
-from ..model.resnet_weights import SHA256 as RESNET_SHA256
-from ..model.resnet_weights import open_resnet_weights
-from ..model.weights_cache import cached_weights_path
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.device import CPU, full_precision
+from facechain.gan.errors import ConfigError, MissingPackageError
+from facechain.gan.model import face_embedding
+from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD
+from facechain.gan.model.resnet_weights import SHA256 as RESNET_SHA256
+from facechain.gan.model.resnet_weights import open_resnet_weights
+from facechain.gan.model.weights_cache import cached_weights_path
+from facechain.media.system.install_hints import install_hint
+
 from . import dinov2
 from .frechet import GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER

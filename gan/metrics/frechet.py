@@ -15,9 +15,9 @@ import torch
 from numpy.typing import NDArray
 from torch.nn import functional
 
-from ..data.datasets import Pixels
-from ..device import CPU, full_precision
-from ..model.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.device import CPU, full_precision
+from facechain.gan.model.efficientnet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
 
 METRIC = "fd_efficientnet_lite0"
 INPUT_SIDE = 224

@@ -11,8 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from ..errors import ReportError
-from ..json_files import read_document
+from facechain.gan.errors import ReportError
+from facechain.gan.json_files import read_document
+
 from .discriminator import DiscriminatorMetrics
 from .evaluate import REPORT_FILE, Evaluation
 from .results_and_intervals import MetricResult

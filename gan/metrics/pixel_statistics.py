@@ -12,7 +12,8 @@ import math
 import numpy as np
 from numpy.typing import NDArray
 
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
+
 from .results_and_intervals import NORMAL_QUANTILE, MetricResult, normal_interval
 
 LEVELS = 256

@@ -11,11 +11,11 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import TypeVar
 
-from ...consensus.image_records import Record, Records
-from ...media.pixels.pixel_hashing import Pixels as DecodedImage
-from ...media.pixels.pixel_hashing import decode_image, pixel_hash
-from ..data.datasets import Pixels
-from ..faces.generation import describe_object, encode_png
+from facechain.consensus.image_records import Record, Records
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.faces.generation import describe_object, encode_png
+from facechain.media.pixels.pixel_hashing import Pixels as DecodedImage
+from facechain.media.pixels.pixel_hashing import decode_image, pixel_hash
 
 Result = TypeVar("Result")
 

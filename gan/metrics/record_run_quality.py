@@ -7,14 +7,15 @@ from collections.abc import Callable
 
 import numpy as np
 
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.layout import STAGE_FILE
-from ..data.datasets import Pixels
-from ..data.decode_image import RESIZER
-from ..errors import DatasetError
-from ..faces.load_generator import open_any_generator
-from ..provenance_records import find_label, make_record, read_stages, write_stages
-from ..training.train_generator import TrainingRun
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.decode_image import RESIZER
+from facechain.gan.errors import DatasetError
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.provenance_records import find_label, make_record, read_stages, write_stages
+from facechain.gan.training.train_generator import TrainingRun
+from facechain.media.dataset.layout import STAGE_FILE
+
 from .frechet import METRIC, extract_features, frechet_distance, open_extractor
 from .frechet import RESIZER as FEATURE_RESIZER
 from .rendering import open_renderer

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ..device import CPU, Device
-from ..faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, default_micro_batch
-from ..faces.onnx_generator import OnnxGenerator
+from facechain.gan.device import CPU, Device
+from facechain.gan.faces.generation import DEFAULT_MICRO_BATCH, AnyGenerator, Renderer, default_micro_batch
+from facechain.gan.faces.onnx_generator import OnnxGenerator
 
 
 def open_renderer(

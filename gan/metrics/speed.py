@@ -6,9 +6,10 @@ import time
 from dataclasses import dataclass
 from statistics import median
 
-from ..device import Device
-from ..faces.generation import AnyGenerator, default_micro_batch
-from ..faces.onnx_generator import OnnxGenerator
+from facechain.gan.device import Device
+from facechain.gan.faces.generation import AnyGenerator, default_micro_batch
+from facechain.gan.faces.onnx_generator import OnnxGenerator
+
 from .rendering import open_renderer
 
 SIZES = (1, 8, 64, 256)

@@ -17,10 +17,11 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save_file
 from torch import Tensor
 
-from ...consensus.audit.model_terms import TRAINED_FROM
-from ...media.files.atomic_write import write_atomically
-from ..data.identities import PeopleRule
-from ..errors import CheckpointError, ConfigError
+from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.errors import CheckpointError, ConfigError
+from facechain.media.files.atomic_write import write_atomically
+
 from .config import TrainingConfig, from_json, to_json
 from .networks import make_generator
 

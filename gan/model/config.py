@@ -14,8 +14,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
-from ..data.identities import PeopleRule
-from ..errors import ConfigError, check_range
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.errors import ConfigError, check_range
+
 from .json_fields import assign_field, flat_fields, parse_fields
 from .portrait_code import DIMENSION, SIDE
 

@@ -11,8 +11,9 @@ import torch
 from torch import Tensor, nn
 from torch.nn.utils.fusion import fuse_conv_bn_eval
 
-from ...media.system.install_hints import install_hint
-from ..errors import CheckpointError, MissingPackageError
+from facechain.gan.errors import CheckpointError, MissingPackageError
+from facechain.media.system.install_hints import install_hint
+
 from .weights_cache import cached_weights_path
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)

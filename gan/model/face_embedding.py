@@ -21,9 +21,10 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.system.install_hints import install_hint
-from ..data.datasets import HALF_RANGE, Pixels
-from ..errors import CheckpointError, MissingPackageError
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.errors import CheckpointError, MissingPackageError
+from facechain.media.system.install_hints import install_hint
+
 from .layers import RGB
 from .weights_cache import cached_weights_path
 

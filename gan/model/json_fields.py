@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, get_type_hints
 
-from ..errors import ConfigError
+from facechain.gan.errors import ConfigError
 
 
 def parse_fields(kind: type, text: str) -> dict[str, Any]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import hashlib
 from itertools import pairwise
 
-from ...consensus.base.hashing import tagged_hash
-from ...consensus.latent_vectors import SEED_BYTES
-from ...media.portraits.codes import latent_batch as latent_batch  # noqa: PLC0414 - every generator uses it
-from ..errors import ConfigError
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.consensus.latent_vectors import SEED_BYTES
+from facechain.gan.errors import ConfigError
+from facechain.media.portraits.codes import latent_batch as latent_batch  # noqa: PLC0414 - every generator uses it
 
 SEED_TEXT_TAG = "facechain/seed-text/v1"
 LEAST_DISTINCT_BYTES = 20

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...media.portraits.codes import COLUMNS, DIMENSION, PERSON, REQUESTED, SCENE
-from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
+from facechain.media.portraits.codes import COLUMNS, DIMENSION, PERSON, REQUESTED, SCENE
+from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
 
 __all__ = [
     "ATTRIBUTES",

@@ -11,9 +11,10 @@ from typing import Final
 import numpy as np
 import torch
 
-from ...consensus.audit.model_terms import TRAINED_FROM
-from ...media.system.install_hints import install_hint
-from ..errors import CheckpointError, MissingPackageError
+from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.gan.errors import CheckpointError, MissingPackageError
+from facechain.media.system.install_hints import install_hint
+
 from .checkpoints import MAX_MODEL_BYTES, METADATA_KEY, LoadedGenerator
 from .config import from_json
 from .networks import make_generator

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ..errors import ConfigError
+from facechain.gan.errors import ConfigError
+
 from .config import (
     DiscriminatorConfig,
     Family,

@@ -10,9 +10,9 @@ from typing import Final
 from safetensors.torch import load_file
 from torch import Tensor
 
-from ...media.files.hub_download import download_once
-from ...media.system.install_hints import install_hint
-from ..errors import CheckpointError, MissingPackageError
+from facechain.gan.errors import CheckpointError, MissingPackageError
+from facechain.media.files.hub_download import download_once
+from facechain.media.system.install_hints import install_hint
 
 FILE: Final = "model.safetensors"
 

@@ -20,9 +20,9 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.crop_geometry_and_attributes import Floats
-from ..data.datasets import Pixels
-from ..model.portrait_code import ATTRIBUTES, PERSON, REQUESTED, SCENE
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.model.portrait_code import ATTRIBUTES, PERSON, REQUESTED, SCENE
+from facechain.media.anonymization.crop_geometry_and_attributes import Floats
 
 Matrix = NDArray[np.float64]
 

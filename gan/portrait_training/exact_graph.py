@@ -22,7 +22,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..errors import CheckpointError
+from facechain.gan.errors import CheckpointError
 
 EXACT_MAX: Final = 2**24
 FACTOR_MAX: Final = 2**11 - 1

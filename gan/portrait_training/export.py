@@ -16,15 +16,16 @@ import onnx
 import torch
 from torch import Tensor, nn
 
-from ...consensus.audit.model_terms import TRAINED_FROM
-from ..data.face_framing import SquareCrop
-from ..faces.training_framing import CROP_KEY
-from ..model.checkpoints import METADATA_KEY
-from ..model.config import BASE_RESOLUTION, TrainingConfig, to_json
-from ..model.layers import RGB, SelfAttention
-from ..model.portrait_code import DIMENSION, FORMAT, PERSON, REQUESTED, SCENE, SIDE
-from ..model.portrait_file import UNITS_KEY
-from ..model.portrait_networks import LEAK, PortraitGenerator, PortraitLevel, input_matrix
+from facechain.consensus.audit.model_terms import TRAINED_FROM
+from facechain.gan.data.face_framing import SquareCrop
+from facechain.gan.faces.training_framing import CROP_KEY
+from facechain.gan.model.checkpoints import METADATA_KEY
+from facechain.gan.model.config import BASE_RESOLUTION, TrainingConfig, to_json
+from facechain.gan.model.layers import RGB, SelfAttention
+from facechain.gan.model.portrait_code import DIMENSION, FORMAT, PERSON, REQUESTED, SCENE, SIDE
+from facechain.gan.model.portrait_file import UNITS_KEY
+from facechain.gan.model.portrait_networks import LEAK, PortraitGenerator, PortraitLevel, input_matrix
+
 from .codes import random_codes
 from .exact_graph import EXACT_MAX, FACTOR_MAX, ExactGraph, Value, unit_for
 

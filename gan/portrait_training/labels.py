@@ -17,25 +17,26 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...media.anonymization.alignment import Placement
-from ...media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
-from ...media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
-from ...media.files.atomic_write import write_file
-from ...media.files.synced import make_folders
-from ..data.datasets import FaceSet, Pixels
-from ..data.face_framing import (
+from facechain.gan.data.datasets import FaceSet, Pixels
+from facechain.gan.data.face_framing import (
     FACE_CENTRE,
     FAIRFACE_CENTRE,
     FAIRFACE_CROP_WIDTH,
     SquareCrop,
     framed_like_portraits,
 )
-from ..data.fairface import LabelledImage, Network
-from ..errors import CheckpointError, DatasetError
-from ..faces.training_framing import LABELS_FILE as LABELS_FILE  # noqa: PLC0414 - a part of the labels' format
-from ..faces.training_framing import crop_of_labels
-from ..model.face_embedding import FaceEmbedding
-from ..model.portrait_code import SIDE, YAW_UNIT
+from facechain.gan.data.fairface import LabelledImage, Network
+from facechain.gan.errors import CheckpointError, DatasetError
+from facechain.gan.faces.training_framing import LABELS_FILE as LABELS_FILE  # noqa: PLC0414 - a part of the labels' format
+from facechain.gan.faces.training_framing import crop_of_labels
+from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.gan.model.portrait_code import SIDE, YAW_UNIT
+from facechain.media.anonymization.alignment import Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import AGE, GLASSES, MALE, SMILE, YAW, Floats
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE as CROP_SIDE
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.synced import make_folders
+
 from .measurements import SKIN_LIGHTNESS, Measurements, measure_faces
 
 FORMAT: Final = "facechain-portrait-labels-1"

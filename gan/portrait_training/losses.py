@@ -9,8 +9,8 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..model.portrait_code import SIDE
-from ..training.frechet_loss import LEAST
+from facechain.gan.model.portrait_code import SIDE
+from facechain.gan.training.frechet_loss import LEAST
 
 _DOWN, _ACROSS = torch.meshgrid(*[(torch.arange(SIDE) + 0.5) / SIDE] * 2, indexing="ij")
 FOCUS: Final = 0.5 + 1.5 * torch.exp(-((((_DOWN - 0.52) / 0.36) ** 2 + ((_ACROSS - 0.5) / 0.3) ** 2) ** 2))

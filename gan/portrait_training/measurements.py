@@ -14,8 +14,10 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.anonymization.alignment import Placement
-from ...media.anonymization.crop_geometry_and_attributes import (
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.data.fairface import Network, fills_image, find_landmarks
+from facechain.media.anonymization.alignment import Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     CROP,
     FACE,
     MARGIN,
@@ -29,11 +31,9 @@ from ...media.anonymization.crop_geometry_and_attributes import (
     read_estimates,
     to_planes,
 )
-from ...media.anonymization.painter import SHIPPED_MODEL
-from ...media.anonymization.skin_tone import measure_tone
-from ...media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
-from ..data.datasets import Pixels
-from ..data.fairface import Network, fills_image, find_landmarks
+from facechain.media.anonymization.painter import SHIPPED_MODEL
+from facechain.media.anonymization.skin_tone import measure_tone
+from facechain.media.onnx_network import PROBE_FILE, OnnxNetwork, read_model_file
 
 SKIN_LIGHTNESS: Final = (31.0, 10.0)
 """The CIELAB lightness of the darkest skin tone, and the step from each tone to the next."""

@@ -15,20 +15,21 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from ...media.files.atomic_write import write_file
-from ..data.datasets import FaceSet
-from ..data.fairface import Network, label_files
-from ..device import Device
-from ..errors import DatasetError
-from ..faces.onnx_generator import ONNX_FILE
-from ..model.checkpoints import GENERATOR_FILE, load_generator
-from ..model.config import TrainingConfig
-from ..model.face_embedding import FaceEmbedding
-from ..model.portrait_code import COLUMNS, PERSON, PERSON_ATTRIBUTES
-from ..model.portrait_file import require_onnx
-from ..model.portrait_networks import PortraitGenerator
-from ..training.step import Trainer
-from ..training.train_generator import SAMPLE_COLUMNS, TrainingRun
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.data.fairface import Network, label_files
+from facechain.gan.device import Device
+from facechain.gan.errors import DatasetError
+from facechain.gan.faces.onnx_generator import ONNX_FILE
+from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
+from facechain.gan.model.config import TrainingConfig
+from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.gan.model.portrait_code import COLUMNS, PERSON, PERSON_ATTRIBUTES
+from facechain.gan.model.portrait_file import require_onnx
+from facechain.gan.model.portrait_networks import PortraitGenerator
+from facechain.gan.training.step import Trainer
+from facechain.gan.training.train_generator import SAMPLE_COLUMNS, TrainingRun
+from facechain.media.files.atomic_write import write_file
+
 from .codes import derive_codes, random_codes
 from .labels import FACES_MIN, PortraitLabels, label_portraits, read_labels
 from .trainer import PortraitTrainer

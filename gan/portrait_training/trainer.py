@@ -21,23 +21,30 @@ from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.crop_geometry_and_attributes import Floats
-from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device
-from ..errors import ConfigError
-from ..model.checkpoints import state_tensors
-from ..model.config import TrainingConfig
-from ..model.face_embedding import FaceEmbedding
-from ..model.losses import feature_distances, fooling_loss, grid_pattern, judging_loss, weighted_sum
-from ..model.portrait_code import COLUMNS, REQUESTED
-from ..model.portrait_networks import PortraitDiscriminator
-from ..model.schedule import settings_at
-from ..model.vision_transformer import INPUT_SIDE
-from ..training.distributed import ALONE, ProcessGroup
-from ..training.frechet_loss import COVARIANCE_IMAGES
-from ..training.muon_optimizer import MuonAndAdam
-from ..training.starting_weights import StartingWeights
-from ..training.step import Trainer, derive
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.device import Device
+from facechain.gan.errors import ConfigError
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.gan.model.config import TrainingConfig
+from facechain.gan.model.face_embedding import FaceEmbedding
+from facechain.gan.model.losses import (
+    feature_distances,
+    fooling_loss,
+    grid_pattern,
+    judging_loss,
+    weighted_sum,
+)
+from facechain.gan.model.portrait_code import COLUMNS, REQUESTED
+from facechain.gan.model.portrait_networks import PortraitDiscriminator
+from facechain.gan.model.schedule import settings_at
+from facechain.gan.model.vision_transformer import INPUT_SIDE
+from facechain.gan.training.distributed import ALONE, ProcessGroup
+from facechain.gan.training.frechet_loss import COVARIANCE_IMAGES
+from facechain.gan.training.muon_optimizer import MuonAndAdam
+from facechain.gan.training.starting_weights import StartingWeights
+from facechain.gan.training.step import Trainer, derive
+from facechain.media.anonymization.crop_geometry_and_attributes import Floats
+
 from .codes import FaceCodes, random_codes
 from .losses import FOCUS, colour_loss, focused, fringe_loss, pixel_loss, shared_error, without_outliers
 from .variety import VarietyLoss, pooled

@@ -13,9 +13,9 @@ from typing import Final, Self
 import torch
 from torch import Tensor
 
-from ..model.checkpoints import state_tensors
-from ..training.distributed import ProcessGroup
-from ..training.frechet_loss import GaussianTransport, GeneratedMoments, RealMoments
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.gan.training.distributed import ProcessGroup
+from facechain.gan.training.frechet_loss import GaussianTransport, GeneratedMoments, RealMoments
 
 AXES_MAX: Final = 128
 """The covariance is matched along this many principal axes of the photographs."""

@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
-from ..model.portrait_code import SIDE
+from facechain.gan.model.portrait_code import SIDE
 
 VIEW_SIDE: Final = 120
 """A view is scaled to this many pixels a side, unless a network needs another size."""

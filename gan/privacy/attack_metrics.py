@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import PrivacyError
+from facechain.gan.errors import PrivacyError
 
 FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500

@@ -11,13 +11,14 @@ from typing import Final
 
 import numpy as np
 
-from ..batch.build_release_filter import calibration_split
-from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, check_calibration_faces
-from ..data.aligned_crops import is_aligned
-from ..data.datasets import FaceSet, people_of
-from ..errors import FilterError
-from ..model.config import PrivacyUnit
-from ..training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
+from facechain.gan.batch.build_release_filter import calibration_split
+from facechain.gan.batch.release_filter import DEFAULT_FALSE_MATCH_RATE, check_calibration_faces
+from facechain.gan.data.aligned_crops import is_aligned
+from facechain.gan.data.datasets import FaceSet, people_of
+from facechain.gan.errors import FilterError
+from facechain.gan.model.config import PrivacyUnit
+from facechain.gan.training.train_generator import DEFAULT_HOLDOUT_SHARE, TrainingRun
+
 from .attack_metrics import MIN_PEOPLE
 
 NOT_ALIGNED: Final = (

@@ -16,10 +16,11 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from ..data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
-from ..data.datasets import people_of as people_of  # noqa: PLC0414 - released under this path
-from ..device import Device
-from ..errors import PrivacyError
+from facechain.gan.data.datasets import HALF_RANGE, FaceSet, Pixels, split_by_identity
+from facechain.gan.data.datasets import people_of as people_of  # noqa: PLC0414 - released under this path
+from facechain.gan.device import Device
+from facechain.gan.errors import PrivacyError
+
 from .attack_metrics import MIN_PEOPLE, Attack, AttackScores, evaluate_attack
 
 BLOCK = 512

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import numpy as np
 
-from ..data.datasets import FaceSet, Pixels
+from facechain.gan.data.datasets import FaceSet, Pixels
+
 from .membership_attacks import choose_people, nearest_images
 from .pair_sheet import FOLDER, PAIRS, write_pair_sheet
 

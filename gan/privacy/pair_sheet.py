@@ -9,10 +9,10 @@ from typing import Final
 import numpy as np
 from PIL import Image, ImageDraw, ImageFont
 
-from ...media.files.atomic_write import write_file
-from ..data.datasets import Pixels
-from ..faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
-from ..faces.generation import encode_png
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.faces.contact_sheets import BACKGROUND, CAPTION_HEIGHT, FACE_SIDE, FONT_SIZE, INK, MARGIN
+from facechain.gan.faces.generation import encode_png
+from facechain.media.files.atomic_write import write_file
 
 FOLDER: Final = "operator-only"
 PAIRS: Final = 24

@@ -16,20 +16,18 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from ...consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.layout import STAGE_FILE
-from ...media.system.install_hints import install_hint
-from ..batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
-from ..data.dataset_comparison import describe_split_fault
-from ..data.datasets import FaceSet, Pixels, split_by_identity
-from ..data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
-from ..device import Device
-from ..errors import FilterError, MissingPackageError, PrivacyError
-from ..faces.generation import Renderer
-from ..faces.load_generator import open_any_generator
-from ..json_files import read_document
-from ..model.checkpoints import (
+from facechain.consensus.audit.privacy_claims import DRAWS, NOT_COVERED, UNNAMED, epsilon_warning
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.batch.release_filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter, unnamed_caveat
+from facechain.gan.data.dataset_comparison import describe_split_fault
+from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.data.generated_duplicates import DEFAULT_RMS_LEVELS, unique_images
+from facechain.gan.device import Device
+from facechain.gan.errors import FilterError, MissingPackageError, PrivacyError
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import open_any_generator
+from facechain.gan.json_files import read_document
+from facechain.gan.model.checkpoints import (
     GENERATOR_FILE,
     LoadedGenerator,
     load_generator,
@@ -37,12 +35,15 @@ from ..model.checkpoints import (
     newest_state,
     state_tensors,
 )
-from ..model.config import Family
-from ..model.networks import make_discriminator
-from ..portrait_training.labels import LABELS_FILE, read_labels
-from ..provenance_records import StageRecord, find_label, make_record, read_stages, write_stages
-from ..training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
-from ..training.train_generator import DATASET_FILE
+from facechain.gan.model.config import Family
+from facechain.gan.model.networks import make_discriminator
+from facechain.gan.portrait_training.labels import LABELS_FILE, read_labels
+from facechain.gan.provenance_records import StageRecord, find_label, make_record, read_stages, write_stages
+from facechain.gan.training.dp.person_guarantee import PEOPLE, PersonGuarantee, person_guarantee
+from facechain.gan.training.train_generator import DATASET_FILE
+from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.system.install_hints import install_hint
+
 from .attack_metrics import FALSE_POSITIVE_RATES, Attack, max_true_positive_rate
 from .face_verification import verify_faces
 from .membership_attacks import AttackCalibration, calibrate, choose_people, run_attacks

@@ -14,15 +14,15 @@ from typing import Final
 
 import numpy as np
 
-from ...media.anonymization.crop_geometry_and_attributes import SIDE
-from ...media.anonymization.skin_tone import measure_tone
-from ...media.portraits.options import ATTRIBUTES
-from ..batch.folder_labels import FolderLabels
-from ..data.datasets import Pixels
-from ..portrait_training.measurements import SKIN_LIGHTNESS, skin_lightness
-from ..recognition.face_reader import FaceReader
-from ..recognition.real_people import Share
-from ..recognition.similarity import Embeddings, Numbers, OnRows, count_pairs, matching_pairs
+from facechain.gan.batch.folder_labels import FolderLabels
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.portrait_training.measurements import SKIN_LIGHTNESS, skin_lightness
+from facechain.gan.recognition.face_reader import FaceReader
+from facechain.gan.recognition.real_people import Share
+from facechain.gan.recognition.similarity import Embeddings, Numbers, OnRows, count_pairs, matching_pairs
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.skin_tone import measure_tone
+from facechain.media.portraits.options import ATTRIBUTES
 
 TONES: Final = tuple(ATTRIBUTES["skin"])
 """The skin tones of portraits, from dark to light."""

@@ -15,20 +15,21 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image, ImageOps
 
-from ...consensus.audit.privacy_claims import UNNAMED
-from ...media.anonymization.crop_geometry_and_attributes import SIDE
-from ...media.dataset.layout import IMAGES, METADATA_FILE, batch_at
-from ..batch.build_release_filter import CALIBRATION_SHARE
-from ..batch.image_folder import ImageFolder, open_image_folder
-from ..batch.recognizer_filter import Comparison, RecognizerFilter, no_face_warning
-from ..batch.source import BatchSource
-from ..data.datasets import Pixels
-from ..errors import ConfigError, DatasetError
-from ..faces.contact_sheets import FACE_SIDE
-from ..metrics.results_and_intervals import wilson
-from ..recognition.face_reader import IMAGES_AT_ONCE, FaceReader, named_files, read_whole
-from ..recognition.real_people import VERIFICATION_RATE, Progress, Share
-from ..recognition.similarity import Embeddings
+from facechain.consensus.audit.privacy_claims import UNNAMED
+from facechain.gan.batch.build_release_filter import CALIBRATION_SHARE
+from facechain.gan.batch.image_folder import ImageFolder, open_image_folder
+from facechain.gan.batch.recognizer_filter import Comparison, RecognizerFilter, no_face_warning
+from facechain.gan.batch.source import BatchSource
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError, DatasetError
+from facechain.gan.faces.contact_sheets import FACE_SIDE
+from facechain.gan.metrics.results_and_intervals import wilson
+from facechain.gan.recognition.face_reader import IMAGES_AT_ONCE, FaceReader, named_files, read_whole
+from facechain.gan.recognition.real_people import VERIFICATION_RATE, Progress, Share
+from facechain.gan.recognition.similarity import Embeddings
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE, batch_at
+
 from .pair_sheet import PAIRS, write_pair_sheet
 from .set_people import Separation, labelled_tones, measured_tone, separate
 

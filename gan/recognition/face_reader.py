@@ -13,14 +13,15 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...media.anonymization.detection.candidates import FaceCandidate
-from ...media.anonymization.new_face_checks import Network
-from ...media.system.resources import usable_cores
-from ..data.datasets import IMAGE_SUFFIXES, Pixels
-from ..data.decode_image import decode_image
-from ..data.ingest_statistics import IngestStatistics
-from ..data.list_files import File, list_files
-from ..errors import DatasetError
+from facechain.gan.data.datasets import IMAGE_SUFFIXES, Pixels
+from facechain.gan.data.decode_image import decode_image
+from facechain.gan.data.ingest_statistics import IngestStatistics
+from facechain.gan.data.list_files import File, list_files
+from facechain.gan.errors import DatasetError
+from facechain.media.anonymization.detection.candidates import FaceCandidate
+from facechain.media.anonymization.new_face_checks import Network
+from facechain.media.system.resources import usable_cores
+
 from .main_face import SEARCH_SIDES, find_main_face, precise_landmarks
 from .onnx_recognizer import WHOLE_CROP, Face, OnnxRecognizer, Window
 from .similarity import Floats

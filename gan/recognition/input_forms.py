@@ -7,7 +7,8 @@ from typing import Final
 
 import numpy as np
 
-from ..data.datasets import Pixels
+from facechain.gan.data.datasets import Pixels
+
 from .similarity import Floats
 
 RANGES: Final[dict[str, tuple[tuple[float, ...], tuple[float, ...]]]] = {

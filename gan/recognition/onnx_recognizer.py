@@ -16,12 +16,13 @@ from typing import Final, Self, TypeAlias
 import cv2
 import numpy as np
 
-from ...media.anonymization.alignment import Array, Placement
-from ...media.anonymization.crop_geometry_and_attributes import Floats
-from ...media.formats.onnx_file import OnnxRefused, weight_files
-from ...media.onnx_network import OnnxNetwork
-from ..data.datasets import Pixels
-from ..errors import ConfigError
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ConfigError
+from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import Floats
+from facechain.media.formats.onnx_file import OnnxRefused, weight_files
+from facechain.media.onnx_network import OnnxNetwork
+
 from .input_forms import InputForm
 from .similarity import unit_rows
 

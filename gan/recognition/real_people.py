@@ -16,7 +16,8 @@ from typing import Final, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from ..data.datasets import FaceSet
+from facechain.gan.data.datasets import FaceSet
+
 from .face_reader import IMAGES_AT_ONCE, FaceReader, named_files, read_whole
 from .similarity import (
     THRESHOLD_FACES_MAX,

@@ -10,9 +10,10 @@ from typing import Final
 
 import numpy as np
 
-from ...media.system.resources import usable_cores
-from ..data.datasets import FaceSet
-from ..errors import ConfigError, FilterError
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.errors import ConfigError, FilterError
+from facechain.media.system.resources import usable_cores
+
 from .face_reader import FaceReader, named_files, read_whole
 from .input_forms import INPUT_FORMS
 from .onnx_recognizer import Face, OnnxRecognizer, Window

@@ -14,17 +14,18 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
-from ...consensus.image_records import NO_CLUSTER, Record, Records
-from ...media.dataset.layout import EXPRESSIONS_FILE, IMAGES, RECORDS_FILE
-from ...media.marks.generator_model import name_in
-from ..data.datasets import Pixels
-from ..errors import ReportError
-from ..expression.annotate_batch_folder import read_annotation
-from ..expression.distribution import Distribution, distribution
-from ..faces.contact_sheets import RegisteredFace, contact_sheet
-from ..faces.generation import image_name
-from ..json_files import DOCUMENT_BYTES_MAX, PNG_BYTES_MAX, read_bounded
-from ..provenance_records import StageRecord
+from facechain.consensus.image_records import NO_CLUSTER, Record, Records
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ReportError
+from facechain.gan.expression.annotate_batch_folder import read_annotation
+from facechain.gan.expression.distribution import Distribution, distribution
+from facechain.gan.faces.contact_sheets import RegisteredFace, contact_sheet
+from facechain.gan.faces.generation import image_name
+from facechain.gan.json_files import DOCUMENT_BYTES_MAX, PNG_BYTES_MAX, read_bounded
+from facechain.gan.provenance_records import StageRecord
+from facechain.media.dataset.layout import EXPRESSIONS_FILE, IMAGES, RECORDS_FILE
+from facechain.media.marks.generator_model import name_in
+
 from .same_generator_checks import identity
 
 SHEET_FACES: Final = 24

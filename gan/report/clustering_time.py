@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ..clusters.clustering import ClusteringOptions, cluster_images
-from ..clusters.kmeans import KMeansBackend
-from ..provenance_records import StageRecord
+from facechain.gan.clusters.clustering import ClusteringOptions, cluster_images
+from facechain.gan.clusters.kmeans import KMeansBackend
+from facechain.gan.provenance_records import StageRecord
+
 from .batch_sections import read_images
 
 IMAGES_MAX: Final = 20_000

@@ -8,9 +8,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.batch_file import read_batch_file
-from ...media.dataset.layout import (
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.datasets import Pixels
+from facechain.gan.errors import ReportError
+from facechain.gan.expression.distribution import Distribution
+from facechain.gan.faces.contact_sheets import sample_grid
+from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
+from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
+from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
+from facechain.gan.model.checkpoints import GENERATOR_FILE
+from facechain.gan.provenance_records import StageRecord, read_stages
+from facechain.gan.training.train_generator import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.layout import (
     BATCH_FILE,
     CLUSTERING_FOLDER,
     HISTOGRAM_FILE,
@@ -18,16 +28,7 @@ from ...media.dataset.layout import (
     SCATTER_FILE,
     STAGE_FILE,
 )
-from ..data.datasets import Pixels
-from ..errors import ReportError
-from ..expression.distribution import Distribution
-from ..faces.contact_sheets import sample_grid
-from ..json_files import PNG_BYTES_MAX, read_bounded, read_document
-from ..metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
-from ..metrics.evaluate import REPORT_FILE, ROC_FILE
-from ..model.checkpoints import GENERATOR_FILE
-from ..provenance_records import StageRecord, read_stages
-from ..training.train_generator import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
+
 from .batch_sections import (
     SubmittedPart,
     expressions,

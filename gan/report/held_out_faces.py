@@ -7,11 +7,11 @@ from pathlib import Path
 
 import numpy as np
 
-from ..data.datasets import FaceSet, Pixels, split_by_identity
-from ..errors import ReportError
-from ..json_files import read_document
-from ..model.checkpoints import GENERATOR_FILE, load_generator
-from ..training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.errors import ReportError
+from facechain.gan.json_files import read_document
+from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
+from facechain.gan.training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:

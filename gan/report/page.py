@@ -10,8 +10,9 @@ from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from ...consensus.enums_and_permissions import StageType
-from ...media.marks.generator_model import name_in
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.media.marks.generator_model import name_in
+
 from .collect import ReportData
 from .mining_benchmark import rows as mining_rows
 from .paper_claims import CLAIMS, PaperClaim

@@ -16,14 +16,14 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.image_records import RECORD_BYTES, Records
-from ...consensus.statement import group_id
-from ...media.dataset.layout import STAGE_FILE
-from ..errors import ReportError
-from ..metrics.evaluate import REPORT_FILE
-from ..model.checkpoints import GENERATOR_FILE
-from ..provenance_records import StageRecord
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.image_records import RECORD_BYTES, Records
+from facechain.consensus.statement import group_id
+from facechain.gan.errors import ReportError
+from facechain.gan.metrics.evaluate import REPORT_FILE
+from facechain.gan.model.checkpoints import GENERATOR_FILE
+from facechain.gan.provenance_records import StageRecord
+from facechain.media.dataset.layout import STAGE_FILE
 
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
 """The discriminator metrics for which an evaluation must give a confidence interval.

@@ -19,7 +19,7 @@ contain the generator's hash, which links every generated image to this run.
 
 from typing import TYPE_CHECKING
 
-from ...old_paths import names_of
+from facechain.old_paths import names_of
 
 if not TYPE_CHECKING:  # names that are looked up as the program runs would hide mistakes from a type checker
     __getattr__ = names_of(__name__)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import TrainingDivergedError
+from facechain.gan.errors import TrainingDivergedError
 
 COLLAPSED_SHARE = 0.05
 """Generated images show mode collapse if they vary less than this fraction of how much real faces vary."""

@@ -18,8 +18,8 @@ import torch
 from torch import Tensor
 from torch import distributed as dist
 
-from ..device import select_gpu
-from ..errors import ConfigError
+from facechain.gan.device import select_gpu
+from facechain.gan.errors import ConfigError
 
 LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
 """The environment variables that `torchrun` sets for each process."""

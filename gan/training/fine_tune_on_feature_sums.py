@@ -20,8 +20,9 @@ from typing import Final
 import torch
 from torch import Tensor, nn
 
-from ..data.datasets import HALF_RANGE
-from ..model.efficientnet_features import PooledFeatures
+from facechain.gan.data.datasets import HALF_RANGE
+from facechain.gan.model.efficientnet_features import PooledFeatures
+
 from .frechet_loss import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, RealMoments
 from .moment_matching import MatchingTrainer, Teacher
 from .step import derive

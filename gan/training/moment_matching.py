@@ -16,13 +16,14 @@ from dataclasses import KW_ONLY, asdict, dataclass
 import torch
 from torch import Tensor, nn
 
-from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device
-from ..errors import DatasetError
-from ..model.checkpoints import state_tensors
-from ..model.config import TrainingConfig
-from ..model.efficientnet_features import PooledFeatures
-from ..model.face_embedding import FaceEmbedding
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.device import Device
+from facechain.gan.errors import DatasetError
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.gan.model.config import TrainingConfig
+from facechain.gan.model.efficientnet_features import PooledFeatures
+from facechain.gan.model.face_embedding import FaceEmbedding
+
 from .distributed import ALONE, ProcessGroup
 from .frechet_loss import (
     COVARIANCE_IMAGES,

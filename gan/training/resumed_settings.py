@@ -6,10 +6,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..data.identities import PeopleRule
-from ..errors import ConfigError
-from ..json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
-from ..model.config import TrainingConfig, from_json, override
+from facechain.gan.data.identities import PeopleRule
+from facechain.gan.errors import ConfigError
+from facechain.gan.json_files import DOCUMENT_BYTES_MAX, read_bounded, read_document
+from facechain.gan.model.config import TrainingConfig, from_json, override
+
 from .train_generator import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 

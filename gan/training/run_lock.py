@@ -7,9 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ...media.files.locks import FILE_FLAGS, acquire
-from ...media.files.synced import make_folders
-from ..errors import ConfigError
+from facechain.gan.errors import ConfigError
+from facechain.media.files.locks import FILE_FLAGS, acquire
+from facechain.media.files.synced import make_folders
 
 LOCK_FILE: Final = "run.lock"
 

@@ -15,25 +15,25 @@ from pathlib import Path
 
 import torch
 
-from ...consensus.audit.model_terms import TRAINED_FROM, trained_from
-from ...consensus.enums_and_permissions import StageType
-from ...media.dataset.layout import STAGE_FILE
-from ...media.files.atomic_write import write_file
-from ..data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - released under this path
-from ..errors import ConfigError, PrivacyError, ProducerError
-from ..faces.load_generator import BUILT_IN, DEFAULT_GENERATOR, built_in_ancestor, run_folder
-from ..faces.onnx_generator import ONNX_FILE
-from ..json_files import canonical_json, read_document
-from ..model.checkpoints import (
+from facechain.consensus.audit.model_terms import TRAINED_FROM, trained_from
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.training_files import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - released under this path
+from facechain.gan.errors import ConfigError, PrivacyError, ProducerError
+from facechain.gan.faces.load_generator import BUILT_IN, DEFAULT_GENERATOR, built_in_ancestor, run_folder
+from facechain.gan.faces.onnx_generator import ONNX_FILE
+from facechain.gan.json_files import canonical_json, read_document
+from facechain.gan.model.checkpoints import (
     GENERATOR_FILE,
     LoadedGenerator,
     load_generator,
     load_state,
     newest_state,
 )
-from ..model.config import TrainingConfig, differences, hash_of_parts
-from ..model.portrait_file import load_portrait_weights
-from ..provenance_records import read_stages
+from facechain.gan.model.config import TrainingConfig, differences, hash_of_parts
+from facechain.gan.model.portrait_file import load_portrait_weights
+from facechain.gan.provenance_records import read_stages
+from facechain.media.dataset.layout import STAGE_FILE
+from facechain.media.files.atomic_write import write_file
 
 EMBEDDED = "embedded"
 ANCESTOR_FILE = "ancestor.json"

@@ -16,17 +16,18 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from ..data.datasets import HALF_RANGE, Pixels
-from ..device import Device
-from ..errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
-from ..malloc_tuning import keep_large_blocks
-from ..model.checkpoints import state_tensors
-from ..model.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
-from ..model.ema import AveragedModel
-from ..model.losses import discriminator_loss, generator_loss, generator_share, gradient_penalty
-from ..model.matrix_convolutions import use_fast_cpu_layers
-from ..model.networks import make_discriminator, make_generator
-from ..model.schedule import StepHyperparameters, settings_at
+from facechain.gan.data.datasets import HALF_RANGE, Pixels
+from facechain.gan.device import Device
+from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
+from facechain.gan.malloc_tuning import keep_large_blocks
+from facechain.gan.model.checkpoints import state_tensors
+from facechain.gan.model.config import Family, LossKind, TrainingConfig, differences, from_json, to_json
+from facechain.gan.model.ema import AveragedModel
+from facechain.gan.model.losses import discriminator_loss, generator_loss, generator_share, gradient_penalty
+from facechain.gan.model.matrix_convolutions import use_fast_cpu_layers
+from facechain.gan.model.networks import make_discriminator, make_generator
+from facechain.gan.model.schedule import StepHyperparameters, settings_at
+
 from .batch_order import ClusterBatches, batch_indices
 from .distributed import ALONE, ProcessGroup
 from .starting_weights import StartingWeights

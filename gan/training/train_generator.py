@@ -30,22 +30,20 @@ import torch
 from numpy.typing import NDArray
 from PIL import Image
 
-from ...consensus.audit.model_terms import BUILT_IN_NAMES, TRAINED_FROM
-from ...consensus.enums_and_permissions import StageType
-from ...media.files.atomic_write import write_atomically, write_file
-from ...media.files.synced import make_folders, sync_files
-from ..data.dataset_comparison import FILES, describe_split_fault, differences
-from ..data.datasets import FaceSet, Pixels, split_by_identity
-from ..data.decode_image import RESIZER
-from ..data.identities import PeopleRule, PeopleSource
-from ..data.person_folders import check_folders_are_people
-from ..data.training_files import write_training_list
-from ..device import Device
-from ..errors import ConfigError, PrivacyError
-from ..faces.contact_sheets import sample_grid
-from ..faces.generation import quantize
-from ..json_files import canonical_json, read_document, read_rows, write_rows
-from ..model.checkpoints import (
+from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, TRAINED_FROM
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.gan.data.dataset_comparison import FILES, describe_split_fault, differences
+from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
+from facechain.gan.data.decode_image import RESIZER
+from facechain.gan.data.identities import PeopleRule, PeopleSource
+from facechain.gan.data.person_folders import check_folders_are_people
+from facechain.gan.data.training_files import write_training_list
+from facechain.gan.device import Device
+from facechain.gan.errors import ConfigError, PrivacyError
+from facechain.gan.faces.contact_sheets import sample_grid
+from facechain.gan.faces.generation import quantize
+from facechain.gan.json_files import canonical_json, read_document, read_rows, write_rows
+from facechain.gan.model.checkpoints import (
     CHECKPOINTS,
     GENERATOR_FILE,
     NAME_DIGITS,
@@ -57,11 +55,14 @@ from ..model.checkpoints import (
     save_state,
     state_to_resume,
 )
-from ..model.config import PrivacyUnit, TrainingConfig, to_json
-from ..model.latents import latent_batch
-from ..model.networks import parameter_count
-from ..plots import loss_curves
-from ..provenance_records import StageRecord, make_record, write_stages
+from facechain.gan.model.config import PrivacyUnit, TrainingConfig, to_json
+from facechain.gan.model.latents import latent_batch
+from facechain.gan.model.networks import parameter_count
+from facechain.gan.plots import loss_curves
+from facechain.gan.provenance_records import StageRecord, make_record, write_stages
+from facechain.media.files.atomic_write import write_atomically, write_file
+from facechain.media.files.synced import make_folders, sync_files
+
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, ProcessGroup
 from .dp.person_guarantee import (

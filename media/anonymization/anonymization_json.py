@@ -15,17 +15,17 @@ from dataclasses import dataclass, field
 from itertools import chain, repeat
 from typing import Any, Final
 
-from ...consensus.audit.anonymization_review_claims import DeclaredReview
-from ...consensus.audit.declared_image_kind import (
+from facechain.consensus.audit.anonymization_review_claims import DeclaredReview
+from facechain.consensus.audit.declared_image_kind import (
     COVERED_FACES_DETAIL,
     REPLACED_FACES_DETAIL,
     stand_in_details,
 )
-from ...consensus.base.hashing import HASH_BYTES, sha256
-from ..errors import FileRejected, MarkError
-from ..marks.generator_model import Model
-from ..marks.refuse_anonymized_images import FORMAT, FORMAT_1
-from ..marks.refuse_anonymized_images import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.media.errors import FileRejected, MarkError
+from facechain.media.marks.generator_model import Model
+from facechain.media.marks.refuse_anonymized_images import FORMAT, FORMAT_1
+from facechain.media.marks.refuse_anonymized_images import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
 
 SHEET_FILE: Final = "contact-sheet.html"
 RECORD_BYTES_MAX: Final = 2**29

@@ -16,12 +16,13 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...consensus.base.hashing import sha256
-from ..errors import ConfigError, ExplainedError, OutOfMemoryError
-from ..files.image_finder import FoundImage, LeftOut, open_images
-from ..files.s3_folders import S3Path, location_of
-from ..pixels.limits import ImageRejected
-from ..workers.worker_pool import WorkerDiedError
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import ConfigError, ExplainedError, OutOfMemoryError
+from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
+from facechain.media.files.s3_folders import S3Path, location_of
+from facechain.media.pixels.limits import ImageRejected
+from facechain.media.workers.worker_pool import WorkerDiedError
+
 from .alignment import Box
 from .anonymization_json import SHEET_FILE
 from .anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, mark_photograph
@@ -38,7 +39,8 @@ from .review.folder_check import FolderCheck, RealFacesError
 from .review.review_folder import ReviewFolder
 
 if TYPE_CHECKING:
-    from ..marks.marker import Marker
+    from facechain.media.marks.marker import Marker
+
     from .detection import Detector
     from .painter import FacePainter
     from .stand_ins.portraits import StandIns

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from ...consensus.base.hashing import sha256
-from ..errors import ConfigError
-from ..formats.identification import GIF
-from ..pixels.full_depth_frame import OPAQUE, flatten
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import ConfigError
+from facechain.media.formats.identification import GIF
+from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
+
 from .alignment import Array, Box, clipped
 from .conversion.output_options import OutputOptions, Size, scaled_findings
 from .credit_and_panorama_metadata import Projection

@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
-from ...consensus.base.hashing import sha256
-from ..errors import TargetExistsError
-from ..formats.identification import JPEG
-from ..marks.manifest_parser import find_store
-from ..metadata.exif import has_position
-from ..pixels.embedded_images import embedded_images
-from ..pixels.frames import decoding, open_checked
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import TargetExistsError
+from facechain.media.formats.identification import JPEG
+from facechain.media.marks.manifest_parser import find_store
+from facechain.media.metadata.exif import has_position
+from facechain.media.pixels.embedded_images import embedded_images
+from facechain.media.pixels.frames import decoding, open_checked
+
 from .alignment import Array, Box
 from .anonymization_json import AnonymizationMethod, ResultEntry
 from .anonymize_one_image import anonymize_image, face_in_box, find_faces
@@ -60,7 +61,8 @@ from .review.result_state import ResultState
 from .strip_metadata import BareImage, read_bare
 
 if TYPE_CHECKING:
-    from ..marks.marker import Marker
+    from facechain.media.marks.marker import Marker
+
     from .stand_ins.portraits import StandIns
 
 OTHER_ORIGINAL: Final = (

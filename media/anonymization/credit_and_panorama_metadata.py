@@ -14,8 +14,8 @@ from typing import Any, Final
 
 from PIL import ExifTags, Image, IptcImagePlugin
 
-from ..metadata.blocks import find_packets
-from ..metadata.xmp import EMPTY_PACKET, properties
+from facechain.media.metadata.blocks import find_packets
+from facechain.media.metadata.xmp import EMPTY_PACKET, properties
 
 TEXT_MAX: Final = 1_000
 AUTHORS_MAX: Final = 8

@@ -18,17 +18,19 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from PIL import Image
 
-from ..errors import ConfigError
-from ..files.atomic_write import Durability, write_file
-from ..files.synced import make_folders, sync_files
-from ..reencoding.edit_helpers import encoded
+from facechain.media.errors import ConfigError
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.synced import make_folders, sync_files
+from facechain.media.reencoding.edit_helpers import encoded
+
 from .alignment import Array
 from .crop_geometry_and_attributes import SIDE, scaled
 from .output_listings import check_empty
 from .painter import shipped_painter
 
 if TYPE_CHECKING:
-    from ..marks.marker import Marker
+    from facechain.media.marks.marker import Marker
+
     from .painter import FacePainter
 
 GROUPS_FILE: Final = "groups.csv"

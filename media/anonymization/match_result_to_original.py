@@ -16,10 +16,11 @@ import cv2
 import numpy as np
 from PIL import Image
 
-from ...consensus.base.hashing import sha256
-from ..formats.identification import GIF
-from ..pixels.full_depth_frame import flatten
-from ..pixels.limits import ImageRejected
+from facechain.consensus.base.hashing import sha256
+from facechain.media.formats.identification import GIF
+from facechain.media.pixels.full_depth_frame import flatten
+from facechain.media.pixels.limits import ImageRejected
+
 from .alignment import Array, Box, clipped, within
 from .anonymization_json import ResultEntry
 from .conversion.output_options import converted

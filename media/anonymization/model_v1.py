@@ -15,7 +15,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+
 from .crop_geometry_and_attributes import (
     AGE,
     ATTRIBUTES,

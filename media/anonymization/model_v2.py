@@ -13,7 +13,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+from facechain.media.onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+
 from .background_fill import BRIGHTEST, DEPTH, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
 from .crop_geometry_and_attributes import (
     AGE,

@@ -21,18 +21,19 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import sha256
-from ..errors import FileRejected, TargetExistsError
-from ..files.atomic_write import Durability, write_file
-from ..files.file_names import is_system_file
-from ..files.file_sources import FolderSource, Source, read_path
-from ..files.image_finder import FoundImage, is_image
-from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
-from ..files.short_files import may_be_short
-from ..formats.identification import MAX_FILE_BYTES
-from ..pixels.frames import read_frames
-from ..pixels.limits import ImageRejected
-from ..system.file_access import sync_descriptor
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import FileRejected, TargetExistsError
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_sources import FolderSource, Source, read_path
+from facechain.media.files.image_finder import FoundImage, is_image
+from facechain.media.files.result_folder import RESULT_GROWTH_MAX, ResultFolder
+from facechain.media.files.short_files import may_be_short
+from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.media.pixels.frames import read_frames
+from facechain.media.pixels.limits import ImageRejected
+from facechain.media.system.file_access import sync_descriptor
+
 from .anonymization_json import (
     RECORD_BYTES_MAX,
     RECORD_END,

@@ -18,8 +18,9 @@ import cv2
 import numpy as np
 from numpy.typing import NDArray
 
-from ..errors import ConfigError
-from ..onnx_network import MODEL_HINT, read_model_file
+from facechain.media.errors import ConfigError
+from facechain.media.onnx_network import MODEL_HINT, read_model_file
+
 from .background_fill import padded_without_face
 from .crop_geometry_and_attributes import CROP, PADDED_SIDE, SIDE, VALUES, Crops, Floats
 from .model_v1 import BACKDROPS_FILE, ModelV1

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from PIL import Image
 
-from ...consensus.base.hashing import sha256
-from ..errors import ExplainedError, FileRejected
-from ..formats.identification import JPEG, PNG, format_of
-from ..reencoding.edit_helpers import encoded
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import ExplainedError, FileRejected
+from facechain.media.formats.identification import JPEG, PNG, format_of
+from facechain.media.reencoding.edit_helpers import encoded
+
 from .anonymize_review_and_mark import finish_photograph
 from .conversion.output_options import Size, converted
 from .cover_reasons import FillReason, explain_fill
@@ -26,8 +27,9 @@ from .review.decisions import PhotographDecisions
 from .strip_metadata import read_bare
 
 if TYPE_CHECKING:
-    from ..files.image_finder import FoundImage
-    from ..files.s3_folders import S3Path
+    from facechain.media.files.image_finder import FoundImage
+    from facechain.media.files.s3_folders import S3Path
+
     from .anonymization_json import ResultEntry
     from .anonymize_folder import AnonymizationReport, AnonymizedFile, FolderRun
     from .review.result_state import ResultState

@@ -13,15 +13,16 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image, ImageCms
 
-from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
-from ..marks.xmp_writer import PACKET_INSERTERS, put_packet
-from ..pixels.coded_colours import ColourCodes, read_colour_codes
-from ..pixels.frames import decoding, open_checked, read_frames, stored_orientation
-from ..pixels.full_depth_frame import OPAQUE, RGBA, turned
-from ..pixels.limits import ImageRejected, check_container
-from ..pixels.open_image import GREY_16, turn_upright
-from ..pixels.pixel_hashing import is_lossy
-from ..reencoding.edit_helpers import encoded
+from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format
+from facechain.media.marks.xmp_writer import PACKET_INSERTERS, put_packet
+from facechain.media.pixels.coded_colours import ColourCodes, read_colour_codes
+from facechain.media.pixels.frames import decoding, open_checked, read_frames, stored_orientation
+from facechain.media.pixels.full_depth_frame import OPAQUE, RGBA, turned
+from facechain.media.pixels.limits import ImageRejected, check_container
+from facechain.media.pixels.open_image import GREY_16, turn_upright
+from facechain.media.pixels.pixel_hashing import is_lossy
+from facechain.media.reencoding.edit_helpers import encoded
+
 from .alignment import Array
 from .credit_and_panorama_metadata import Credit, Projection, read_kept_metadata, xmp_packet
 

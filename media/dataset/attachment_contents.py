@@ -19,11 +19,12 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import IO, Final, cast
 
-from ..files.tar_archive import BLOCK_BYTES, is_tar
-from ..files.unreadable_forms import why_unreadable
-from ..files.zip_archive import ARCHIVE_STARTS, MAX_NESTING
-from ..files.zip_bomb_limits import NestingBudget
-from ..formats.identification import format_of
+from facechain.media.files.tar_archive import BLOCK_BYTES, is_tar
+from facechain.media.files.unreadable_forms import why_unreadable
+from facechain.media.files.zip_archive import ARCHIVE_STARTS, MAX_NESTING
+from facechain.media.files.zip_bomb_limits import NestingBudget
+from facechain.media.formats.identification import format_of
+
 from .attachments import ATTACHMENT_BYTES_MAX, pieces_of
 from .columnar_files import describe_columnar, read_rows
 from .forms import is_columnar

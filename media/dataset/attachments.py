@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import IO, TYPE_CHECKING, Final, Self, TypeVar
 
-from ...consensus.base.hashing import HASH_BYTES, sha256
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 ItemT = TypeVar("ItemT")
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ..errors import ExplainedError, FileRejected
-from ..files.file_sources import read_path
+from facechain.media.errors import ExplainedError, FileRejected
+from facechain.media.files.file_sources import read_path
 
 FORMAT: Final = "facechain-batch-1"
 FILE_BYTES_MAX: Final = 2**24

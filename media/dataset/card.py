@@ -14,9 +14,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.unicode_versions import NEWEST
-from ..files.atomic_write import write_file
-from ..portraits.options import ATTRIBUTES
+from facechain.consensus.base.unicode_versions import NEWEST
+from facechain.media.files.atomic_write import write_file
+from facechain.media.portraits.options import ATTRIBUTES
+
 from .cards.contents import CardContents
 from .cards.v1 import Wording1
 from .cards.v2 import (

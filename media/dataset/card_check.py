@@ -17,11 +17,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from ...consensus.audit.model_terms import without_inherited_credit
-from ..errors import FileRejected
-from ..files.file_names import is_system_file
-from ..files.file_sources import LEADS_OUT
-from ..files.image_finder import join_names
+from facechain.consensus.audit.model_terms import without_inherited_credit
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_sources import LEADS_OUT
+from facechain.media.files.image_finder import join_names
+
 from . import layout
 from .card import CARD_BYTES_MAX, license_of
 from .card_features import check_features

@@ -5,19 +5,20 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ...consensus.audit.model_terms import generation_details
-from ...consensus.image_records import NO_CLUSTER
-from ..errors import ConfigError
-from ..portraits.options import PortraitOptions
+from facechain.consensus.audit.model_terms import generation_details
+from facechain.consensus.image_records import NO_CLUSTER
+from facechain.media.errors import ConfigError
+from facechain.media.portraits.options import PortraitOptions
+
 from .label_digest import DIGEST_DETAIL, committed_columns
 from .people import portrait_columns
 from .published_labels import RecordedFile
 from .table import CLUSTER
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ...consensus.audit.extract_provenance import Provenance
-    from ...consensus.image_records import Record
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.image_records import Record
 
 
 class PartLabels:

@@ -14,11 +14,12 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import IO, Any, Final
 
-from ..errors import FileRejected, MissingPackageError
-from ..files.file_sources import FILES_MAX
-from ..files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
-from ..files.zip_bomb_limits import ADVICE, NestingBudget
-from ..system.install_hints import install_hint
+from facechain.media.errors import FileRejected, MissingPackageError
+from facechain.media.files.file_sources import FILES_MAX
+from facechain.media.files.zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable
+from facechain.media.files.zip_bomb_limits import ADVICE, NestingBudget
+from facechain.media.system.install_hints import install_hint
+
 from .arrow_sizes import unpacked_sizes
 from .forms import ARROW_FILE_START, PARQUET_START
 from .parquet_pages import chunk_size

@@ -13,11 +13,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.batch_versions import version_number
-from ...consensus.audit.model_terms import has_declared_origin, registered_terms, without_inherited_credit
-from ...consensus.base.unicode_versions import NEWEST, VERSIONS, version_of
-from ..formats.identification import JPEG, format_of
-from ..portraits.recipe import names_portraits
+from facechain.consensus.audit.batch_versions import version_number
+from facechain.consensus.audit.model_terms import (
+    has_declared_origin,
+    registered_terms,
+    without_inherited_credit,
+)
+from facechain.consensus.base.unicode_versions import NEWEST, VERSIONS, version_of
+from facechain.media.formats.identification import JPEG, format_of
+from facechain.media.portraits.recipe import names_portraits
+
 from .card import CARD_VERSION, WORDINGS, DataCard, counted_columns, describe, with_registration
 from .chain_labels import ChainLabels
 from .croissant import Published
@@ -33,7 +38,8 @@ from .title import title_of
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from ...consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+
     from .published_labels import PublishedLabels
 
 WRITER: Final = "facechain-fetched-folder-3"

@@ -12,11 +12,12 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import IO, Final
 
-from ..files.file_names import is_litter
-from ..files.tar_archive import BLOCK_BYTES, GZIP_START, is_tar
-from ..files.zip_archive import ARCHIVE_STARTS
-from ..formats.identification import format_of
-from ..pixels.limits import MAX_PIXELS
+from facechain.media.files.file_names import is_litter
+from facechain.media.files.tar_archive import BLOCK_BYTES, GZIP_START, is_tar
+from facechain.media.files.zip_archive import ARCHIVE_STARTS
+from facechain.media.formats.identification import format_of
+from facechain.media.pixels.limits import MAX_PIXELS
+
 from .forms import is_columnar
 
 _PIECE_BYTES: Final = 2**20

@@ -15,12 +15,13 @@ from dataclasses import dataclass
 from functools import partial
 from typing import IO, TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 
-from ..errors import FileRejected
-from ..files.listed_paths import PATH_BYTES_MAX, why_unsafe
+from facechain.media.errors import FileRejected
+from facechain.media.files.listed_paths import PATH_BYTES_MAX, why_unsafe
+
 from .attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 
 if TYPE_CHECKING:
-    from ...consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
 Place = TypeVar("Place", str, int)
 

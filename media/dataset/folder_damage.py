@@ -11,9 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.image_records import RECORD_BYTES
-from ..errors import FileRejected
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.media.errors import FileRejected
+
 from .batch_file import read_batch_file
 from .layout import (
     BATCH_FILE,

@@ -6,10 +6,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ..files.file_sources import HEAD_BYTES
-from ..files.image_finder import is_folder_or_archive
-from ..files.nested_archives import is_tar_file
-from ..files.unreadable_forms import why_unreadable
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.media.files.image_finder import is_folder_or_archive
+from facechain.media.files.nested_archives import is_tar_file
+from facechain.media.files.unreadable_forms import why_unreadable
 
 PARQUET_START: Final = b"PAR1"
 ARROW_FILE_START: Final = b"ARROW1"

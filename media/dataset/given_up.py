@@ -1,6 +1,6 @@
 """Names the marker with which an operator accepts that a batch's attached files are lost."""
 
-from ...consensus.base.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 
 
 def given_up_marker(batch: bytes) -> bytes:

@@ -14,9 +14,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ...consensus.base.hashing import sha256
-from ...consensus.payloads import MAX_VALUE_BYTES
-from ..errors import FileRejected
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.payloads import MAX_VALUE_BYTES
+from facechain.media.errors import FileRejected
+
 from .layout import HASHES_FILE
 from .published_labels import HASH_DETAIL, SIZE_DETAIL
 from .table import image_stem

@@ -17,10 +17,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ..errors import FileRejected
-from ..files.file_sources import LEADS_OUT
-from ..files.text_decoding import unreadable_byte
-from ..files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_sources import LEADS_OUT
+from facechain.media.files.text_decoding import unreadable_byte
+from facechain.media.files.text_tables import CsvRows, detect_dialect, detect_encoding, json_rows
+
 from .table import FILE_NAME
 
 TABLE_SUFFIXES: Final = (".jsonl", ".ndjson", ".csv", ".tsv")

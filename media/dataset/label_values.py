@@ -16,7 +16,8 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Final
 
-from ..portraits.options import ATTRIBUTES
+from facechain.media.portraits.options import ATTRIBUTES
+
 from .people import ID_BYTES, PERSON_ID
 
 _TRUTH: Final = {"yes": True, "true": True, "no": False, "false": False}

@@ -13,10 +13,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ..errors import FileRejected
-from ..files.file_names import is_system_file
-from ..files.file_sources import Source, read_path
-from ..files.listed_paths import listed_folders
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_sources import Source, read_path
+from facechain.media.files.listed_paths import listed_folders
+
 from .batch_file import FILE_BYTES_MAX, starts_as_json
 
 IMAGES: Final = "images"

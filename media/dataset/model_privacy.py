@@ -9,16 +9,16 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.media.built_in_generators import (
     PORTRAITS,
     built_in_generator,
 )
 
-from ...consensus.audit.privacy_claims import NOT_COVERED, UNNAMED, epsilon_warning
-from ...consensus.enums_and_permissions import StageType
-
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import StageFact
+    from facechain.consensus.audit.extract_provenance import StageFact
+
     from .model_record import ModelRecord
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from ...consensus.base.hashing import tagged_hash
-from ..portraits.labels import requested_columns
-from ..portraits.options import PERSON_ATTRIBUTES, PortraitOptions
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.media.portraits.labels import requested_columns
+from facechain.media.portraits.options import PERSON_ATTRIBUTES, PortraitOptions
 
 PERSON: Final = "person"
 PERSON_ID: Final = "person_id"

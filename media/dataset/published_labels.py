@@ -15,7 +15,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ..errors import FileRejected
+from facechain.media.errors import FileRejected
+
 from .attachments import RecordedFile as RecordedFile  # noqa: PLC0414 - released here
 from .layout import PUBLISHED_LABELS_FILE
 from .table import TABLE_BYTES_MAX

@@ -19,7 +19,7 @@ from .attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
 from .file_list import ListedFile
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 MODEL_FILES: Final = ("generator.onnx", "generator.safetensors")
 """The only names that the file can have in a batch folder."""

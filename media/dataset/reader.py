@@ -18,20 +18,21 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final
 
-from ...consensus.audit.batch_evidence import is_batch_proof
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.image_records import RECORD_BYTES
-from ..errors import FileRejected, MissingPackageError
-from ..files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
-from ..files.file_sources import HEAD_BYTES, StreamSource, link_error, read_path, unreadable
-from ..files.image_finder import LeftOut, is_folder_or_archive
-from ..files.listed_paths import OWN_PROOF
-from ..files.nested_archives import is_tar_file, open_everything
-from ..files.tar_archive import TAR_SUFFIXES
-from ..files.text_decoding import decode_text
-from ..files.unreadable_forms import POINTER, why_unreadable
-from ..files.zip_bomb_limits import NestingBudget
-from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+from facechain.consensus.audit.batch_evidence import is_batch_proof
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.media.errors import FileRejected, MissingPackageError
+from facechain.media.files.file_names import NUMBERING_FILE, is_litter, is_system_file, system_prefix_of
+from facechain.media.files.file_sources import HEAD_BYTES, StreamSource, link_error, read_path, unreadable
+from facechain.media.files.image_finder import LeftOut, is_folder_or_archive
+from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.media.files.nested_archives import is_tar_file, open_everything
+from facechain.media.files.tar_archive import TAR_SUFFIXES
+from facechain.media.files.text_decoding import decode_text
+from facechain.media.files.unreadable_forms import POINTER, why_unreadable
+from facechain.media.files.zip_bomb_limits import NestingBudget
+from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+
 from . import layout
 from .card import CARD_BYTES_MAX
 from .columnar_files import ColumnarFile, Row, describe_columnar, read_rows

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import HASH_BYTES
-from ..errors import FileRejected
-from ..files.atomic_write import write_file
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import write_file
+
 from .layout import REGISTRATION_FILE
 from .table import read_text
 

@@ -7,12 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from ..errors import FileRejected
-from ..files.atomic_write import staged
-from ..files.bounded_read import read_file
-from ..files.text_decoding import decode_text, unreadable_byte
-from ..files.text_tables import json_rows
-from ..formats.identification import IMAGE_SUFFIXES
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import staged
+from facechain.media.files.bounded_read import read_file
+from facechain.media.files.text_decoding import decode_text, unreadable_byte
+from facechain.media.files.text_tables import json_rows
+from facechain.media.formats.identification import IMAGE_SUFFIXES
+
 from .layout import IMAGES, METADATA_FILE
 
 FILE_NAME: Final = "file_name"

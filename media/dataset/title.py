@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.base.unicode_versions import NEWEST, is_control
+from facechain.consensus.base.unicode_versions import NEWEST, is_control
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 TITLE_DETAIL: Final = "title"
 TITLE_CHARACTERS_MAX: Final = 100

@@ -15,7 +15,7 @@ from enum import IntEnum
 from functools import partial
 from pathlib import Path
 
-from ..system.file_access import (
+from facechain.media.system.file_access import (
     allow_rename,
     set_modified,
     sync_descriptor,
@@ -23,6 +23,7 @@ from ..system.file_access import (
     sync_path,
     write_unnamed,
 )
+
 from .synced import make_folders
 from .temporary import is_temporary, remove_abandoned, temporary_file, temporary_folder
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from typing import BinaryIO, Final
 
-from ..system.file_access import open_descriptor
+from facechain.media.system.file_access import open_descriptor
 
 PIECE_BYTES: Final = 2**16
 

@@ -17,8 +17,9 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO, Final, Protocol
 
-from ..errors import FileRejected
-from ..formats.identification import MAX_FILE_BYTES
+from facechain.media.errors import FileRejected
+from facechain.media.formats.identification import MAX_FILE_BYTES
+
 from .bounded_read import read_file
 from .file_names import is_system_file, system_prefix_of
 from .zip_archive import ArchiveUnreadable, list_members, open_member

@@ -15,9 +15,10 @@ from pathlib import Path
 from posixpath import splitext
 from typing import Final, NoReturn
 
-from ..errors import FileRejected
-from ..formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
-from ..system.file_access import valid_file_name
+from facechain.media.errors import FileRejected
+from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
+from facechain.media.system.file_access import valid_file_name
+
 from .file_names import NUMBERING_FILE
 from .file_sources import HEAD_BYTES, Source, read_path
 from .nested_archives import open_container

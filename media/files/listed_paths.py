@@ -11,7 +11,8 @@ import unicodedata
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from ..system.file_access import is_valid_on_windows
+from facechain.media.system.file_access import is_valid_on_windows
+
 from .file_names import is_system_file
 
 OWN_PREFIX: Final = "facechain."

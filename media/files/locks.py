@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from ..system.file_access import ONLY_FOLDER
-from ..system.file_locks import lock_path
+from facechain.media.system.file_access import ONLY_FOLDER
+from facechain.media.system.file_locks import lock_path
 
 FOLDER_FLAGS: Final = os.O_RDONLY | ONLY_FOLDER
 FILE_FLAGS: Final = os.O_RDWR | os.O_CREAT

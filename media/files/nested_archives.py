@@ -18,8 +18,9 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, Final, TypeAlias, cast
 from zipfile import ZipFile
 
-from ..errors import FileRejected
-from ..formats.identification import MAX_FILE_BYTES, format_of
+from facechain.media.errors import FileRejected
+from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
+
 from .file_names import is_system_file
 from .file_sources import (
     FILES_MAX,

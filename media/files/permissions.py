@@ -13,8 +13,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from ..system.file_access import NO_LINK_OR_WAIT, open_descriptor
-from ..system.users import access_bits, effective_uid, set_mode
+from facechain.media.system.file_access import NO_LINK_OR_WAIT, open_descriptor
+from facechain.media.system.users import access_bits, effective_uid, set_mode
+
 from .temporary import temporary_file
 
 

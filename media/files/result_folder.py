@@ -12,8 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ..errors import TargetExistsError
-from ..formats.identification import MAX_FILE_BYTES
+from facechain.media.errors import TargetExistsError
+from facechain.media.formats.identification import MAX_FILE_BYTES
+
 from .atomic_write import Durability, write_file
 from .file_sources import read_path
 from .image_finder import FoundImage

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from ..errors import ConfigError, FileRejected, MissingPackageError
-from ..formats.identification import MAX_FILE_BYTES
-from ..system.install_hints import install_hint
+from facechain.media.errors import ConfigError, FileRejected, MissingPackageError
+from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.media.system.install_hints import install_hint
+
 from .file_names import is_system_file, system_prefix_of
 from .file_sources import FILES_MAX, HEAD_BYTES
 

@@ -16,7 +16,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
-from ..system.file_access import sync_file_system, sync_folder, sync_path
+from facechain.media.system.file_access import sync_file_system, sync_folder, sync_path
 
 SYNCED_SINGLY_MAX: Final = 16
 """Up to this many files are synced one by one, because a sync of the file system also waits for other programs' data."""

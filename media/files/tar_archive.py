@@ -12,8 +12,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final, Self, cast
 
-from ..errors import FileRejected
-from ..formats.identification import MAX_FILE_BYTES
+from facechain.media.errors import FileRejected
+from facechain.media.formats.identification import MAX_FILE_BYTES
+
 from .file_sources import HEAD_BYTES, LEADS_OUT, NAME_SHOWN_MAX, FileView, check_count, check_size
 
 TAR_SUFFIXES: Final = (".tar", ".tar.gz", ".tgz")

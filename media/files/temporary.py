@@ -20,8 +20,8 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
-from ..system.file_access import allow_rename, open_descriptor
-from ..system.file_locks import mark_in_use, taking_abandoned
+from facechain.media.system.file_access import allow_rename, open_descriptor
+from facechain.media.system.file_locks import mark_in_use, taking_abandoned
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"

@@ -14,8 +14,9 @@ from itertools import pairwise
 from typing import IO, Final, cast
 from zipfile import BadZipFile, ZipFile, ZipInfo
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.exit_codes import truncate
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import truncate
+
 from .file_names import member_paths
 
 ARCHIVE_SUFFIX: Final = ".zip"

@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from typing import IO, Final
 from zipfile import ZipFile
 
-from ..formats.identification import MAX_FILE_BYTES
+from facechain.media.formats.identification import MAX_FILE_BYTES
+
 from .zip_archive import MAX_NESTED_BYTES, ArchiveUnreadable, open_zip
 
 INNER_BYTES: Final = 2**27

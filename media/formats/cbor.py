@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 
 DEPTH_MAX: Final = 32
 ANY_KEYS_BYTES_MAX: Final = 2**14

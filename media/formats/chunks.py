@@ -14,7 +14,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 
 CHUNKS_MAX: Final = 2**17
 """Maximum number of chunks parsed in one file. At libpng's 8 kB of pixel data per chunk, this allows a gigabyte."""

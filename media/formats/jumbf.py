@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+
 from .chunks import media_boxes
 
 SUPERBOX: Final = b"jumb"

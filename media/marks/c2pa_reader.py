@@ -12,8 +12,18 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ..errors import GOT_CHARACTERS_MAX, MarkError
-from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
+from facechain.media.errors import GOT_CHARACTERS_MAX, MarkError
+from facechain.media.formats.identification import (
+    AVIF,
+    GIF,
+    HEIC,
+    JPEG,
+    PNG,
+    TIFF,
+    WEBP,
+    describe_bytes,
+    format_of,
+)
 
 READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
 """The image formats from which the C2PA library can read a manifest."""

@@ -21,7 +21,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import NameOID, ObjectIdentifier
 
-from ..errors import CertificateError
+from facechain.media.errors import CertificateError
+
 from .certificate_warning_log import log_daily
 
 RSA_BITS_MIN: Final = 2048

@@ -11,17 +11,17 @@ from typing import Final, Self
 
 from PIL import Image
 
-from ..errors import MarkError
-from ..formats.identification import JPEG, PNG, WEBP, Format
-from ..pixels.array_images import image_of
-from ..pixels.frames import open_checked
-from ..pixels.limits import check_size
-from ..reencoding.edit_helpers import encoded
-from ..reencoding.edit_result import EditedFile
-from ..reencoding.replace_png_pixels import encode_png
-from ..watermark.embedding import Replaced, check_readable, embed_unchecked
-from ..watermark.reading import DecodedWatermark
-from ..watermark.strength import WatermarkStrength
+from facechain.media.errors import MarkError
+from facechain.media.formats.identification import JPEG, PNG, WEBP, Format
+from facechain.media.pixels.array_images import image_of
+from facechain.media.pixels.frames import open_checked
+from facechain.media.pixels.limits import check_size
+from facechain.media.reencoding.edit_helpers import encoded
+from facechain.media.reencoding.edit_result import EditedFile
+from facechain.media.reencoding.replace_png_pixels import encode_png
+from facechain.media.watermark.embedding import Replaced, check_readable, embed_unchecked
+from facechain.media.watermark.reading import DecodedWatermark
+from facechain.media.watermark.strength import WatermarkStrength
 
 FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
 DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})

@@ -13,13 +13,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
-from ...consensus.audit.model_terms import BUILT_IN_NAMES, FROM_PORTRAITS_TERMS, TERMS, trained_from
-from ...consensus.base.encoding import as_text
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import MAX_NAME_BYTES, Stage
-from ..errors import MarkError
+from facechain.consensus.audit.model_terms import BUILT_IN_NAMES, FROM_PORTRAITS_TERMS, TERMS, trained_from
+from facechain.consensus.base.encoding import as_text
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_NAME_BYTES, Stage
+from facechain.media.errors import MarkError
 
 VERSION_BYTES_MAX: Final = 64
 VERSION_DETAIL: Final = "model_version"

@@ -17,8 +17,9 @@ from typing import Any, Final
 
 from PIL import Image, ImageOps
 
-from ..pixels.open_image import open_with_pillow
-from ..pixels.pixel_hashing import Pixels
+from facechain.media.pixels.open_image import open_with_pillow
+from facechain.media.pixels.pixel_hashing import Pixels
+
 from .iscc_parser import is_featureless
 
 FINGERPRINT_BITS: Final = 256
@@ -44,7 +45,7 @@ def describe_binding(
     manifest. Without it, only the pixels are fingerprinted, and not the file's bytes. `shown` is that file
     decoded to RGB, which saves decoding it again.
     """
-    from ... import __version__
+    from facechain import __version__
 
     if file is None:
         value = fingerprint(pixels)

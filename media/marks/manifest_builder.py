@@ -16,13 +16,14 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES, STAND_INS
-from ...consensus.base.hashing import sha256
-from ..pixels.perceptual_hashing import perceptual_hash
-from ..pixels.pixel_hashing import Pixels, pixel_hash
-from ..watermark.registration_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
-from ..watermark.registration_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
-from ..watermark.trustmark_payload import TRUSTMARK, binding_of
+from facechain.consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES, STAND_INS
+from facechain.consensus.base.hashing import sha256
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.media.watermark.registration_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
+from facechain.media.watermark.registration_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
+from facechain.media.watermark.trustmark_payload import TRUSTMARK, binding_of
+
 from .generator_model import DISCLOSURE, Model
 from .iscc import describe_binding
 from .manifest_parser import FACES_COVERED, FACES_REPLACED, FINGERPRINT, REGISTRATION
@@ -128,7 +129,7 @@ def define_manifest(
     builder as an input ("ingredient") labelled "earlier". It must also add one if `registration` names the
     watermarks of sources; see `describe_ingredient`. The definition itself lists any sources after the first.
     """
-    from ... import __version__
+    from facechain import __version__
 
     model = model_in(registration)
     parts = [

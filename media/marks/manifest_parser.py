@@ -19,10 +19,10 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final
 
-from ...consensus.base.errors import DecodeError
-from ..formats import jumbf
-from ..formats.cbor import read_cbor
-from ..formats.chunks import (
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.formats import jumbf
+from facechain.media.formats.cbor import read_cbor
+from facechain.media.formats.chunks import (
     APP11,
     START_OF_SCAN,
     jpeg_segments,
@@ -31,8 +31,9 @@ from ..formats.chunks import (
     png_chunks,
     webp_chunks,
 )
-from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..metadata.tiff import C2PA_TAG, Tiff
+from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.metadata.tiff import C2PA_TAG, Tiff
+
 from .iscc_parser import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"

@@ -13,15 +13,21 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from ...consensus.base.exit_codes import ExitCode
-from ..errors import CertificateError, SigningError
-from ..files.atomic_write import write_file
-from ..files.file_sources import read_path
-from ..files.image_finder import FoundImage, LeftOut, open_images
-from ..files.result_folder import ResultFolder
-from ..files.zip_archive import is_archive_name
-from ..formats.identification import SUFFIXES
-from ..watermark.registration_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.errors import CertificateError, SigningError
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.file_sources import read_path
+from facechain.media.files.image_finder import FoundImage, LeftOut, open_images
+from facechain.media.files.result_folder import ResultFolder
+from facechain.media.files.zip_archive import is_archive_name
+from facechain.media.formats.identification import SUFFIXES
+from facechain.media.watermark.registration_code import (
+    NUMBERING_BYTES_MAX,
+    NUMBERING_FILE,
+    Numbering,
+    watermark_code,
+)
+
 from .marker import Marker
 from .refuse_anonymized_images import RECORD_FILE, anonymized_image_error, record_above
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..errors import MarkError
-from ..formats.identification import format_of
-from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
-from ..watermark.reading import read_in_file
-from ..watermark.trustmark_reader import TrustMarkReader
+from facechain.media.errors import MarkError
+from facechain.media.formats.identification import format_of
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
+from facechain.media.watermark.reading import read_in_file
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
 from .c2pa_reader import C2paStore, open_context, read_store
 from .facts.fact_types import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts

@@ -16,17 +16,28 @@ from typing import Any, Final
 
 from PIL.Image import Image
 
-from ...consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES
-from ...consensus.base.hashing import sha256
-from ..errors import MarkError, WatermarkImpossibleError
-from ..formats.identification import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
-from ..metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
-from ..pixels.pixel_hashing import Pixels, decode_image
-from ..reencoding.edit_result import EditedFile
-from ..watermark.add_to_file import add_watermark
-from ..watermark.interface import BUILT_IN_WATERMARKS, BuiltInWatermarks, Watermarks
-from ..watermark.reading import DecodedWatermark, read_in_file, read_whole
-from ..watermark.registration_code import WATERMARK, split_code, watermark_code
+from facechain.consensus.audit.declared_image_kind import COVERED_FACES, REPLACED_FACES
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import MarkError, WatermarkImpossibleError
+from facechain.media.formats.identification import (
+    AVIF,
+    GIF,
+    JPEG,
+    PNG,
+    TIFF,
+    WEBP,
+    Format,
+    describe_bytes,
+    format_of,
+)
+from facechain.media.metadata.jpeg_mpf_index import repair_mpf_index, with_index_of
+from facechain.media.pixels.pixel_hashing import Pixels, decode_image
+from facechain.media.reencoding.edit_result import EditedFile
+from facechain.media.watermark.add_to_file import add_watermark
+from facechain.media.watermark.interface import BUILT_IN_WATERMARKS, BuiltInWatermarks, Watermarks
+from facechain.media.watermark.reading import DecodedWatermark, read_in_file, read_whole
+from facechain.media.watermark.registration_code import WATERMARK, split_code, watermark_code
+
 from .c2pa_reader import C2paStore, open_context, read_store
 from .encode_image import Encoding, write_new_file
 from .generator_model import Model

@@ -12,7 +12,8 @@ from .signatures.certificate_files import CertificateFiles
 from .signatures.certificate_files import read_pem as read_pem  # noqa: PLC0414 - released under this path
 
 if TYPE_CHECKING:
-    from ..watermark.interface import Watermarks
+    from facechain.media.watermark.interface import Watermarks
+
     from .manifest_builder import Origin
     from .marker import Marker, MarkOptions
 
@@ -52,7 +53,8 @@ def open_marker(
     import c2pa  # noqa: F401 - report a missing extra before any file is read
     import iscc_lib  # noqa: F401 - same
 
-    from ..watermark.interface import BUILT_IN_WATERMARKS
+    from facechain.media.watermark.interface import BUILT_IN_WATERMARKS
+
     from .manifest_builder import Origin
     from .marker import Marker
     from .signing import open_signer

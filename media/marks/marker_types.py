@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Self
 
-from ..errors import MarkError
-from ..pixels.perceptual_hashing import perceptual_hash
-from ..pixels.pixel_hashing import Pixels
-from ..watermark.strength import WatermarkStrength
+from facechain.media.errors import MarkError
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.watermark.strength import WatermarkStrength
+
 from .manifest_builder import PERCEPTUAL_HASH_KEY
 from .source_type_writer import SourceType
 

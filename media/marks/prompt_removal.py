@@ -13,19 +13,20 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from ..errors import MarkError
-from ..formats.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
-from ..formats.identification import JPEG, PNG, WEBP, format_of
-from ..metadata import xmp
-from ..metadata.blocks import BLOCKS_MAX, MetadataBlock, MetadataKind, edit_blocks, find_blocks
-from ..metadata.exif import without_texts
-from ..metadata.jpeg_mpf_index import first_image_end
-from ..metadata.strip_unknown_chunks import without_unknown_parts
-from ..pixels.frames import read_frames
-from ..pixels.full_depth_frame import OPAQUE, Frame, Samples
-from ..reencoding.edit_helpers import Survival
-from ..reencoding.edit_result import EditedFile
-from ..reencoding.reencode import reencode
+from facechain.media.errors import MarkError
+from facechain.media.formats.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
+from facechain.media.formats.identification import JPEG, PNG, WEBP, format_of
+from facechain.media.metadata import xmp
+from facechain.media.metadata.blocks import BLOCKS_MAX, MetadataBlock, MetadataKind, edit_blocks, find_blocks
+from facechain.media.metadata.exif import without_texts
+from facechain.media.metadata.jpeg_mpf_index import first_image_end
+from facechain.media.metadata.strip_unknown_chunks import without_unknown_parts
+from facechain.media.pixels.frames import read_frames
+from facechain.media.pixels.full_depth_frame import OPAQUE, Frame, Samples
+from facechain.media.reencoding.edit_helpers import Survival
+from facechain.media.reencoding.edit_result import EditedFile
+from facechain.media.reencoding.reencode import reencode
+
 from .c2pa_reader import C2paStore
 from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
 from .facts.prompt_free_fields import is_harmless, is_harmless_property

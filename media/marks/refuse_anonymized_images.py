@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final
 
-from ..errors import MarkError
+from facechain.media.errors import MarkError
 
 RECORD_FILE: Final = "anonymization.json"
 _FORMAT_PREFIX: Final = "facechain-anonymization-"

@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
-from ..errors import CertificateError, MarkError, SigningError
+from facechain.media.errors import CertificateError, MarkError, SigningError
+
 from .c2pa_reader import open_context, read_store
 from .certificates import Certificates, check_not_expired, is_signed_by, signing_parameters
 from .signatures.finish_manifest import finish_manifest

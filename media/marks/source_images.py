@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from ..pixels.pixel_hashing import Pixels
-from ..watermark.reading import COPY_SIDES, DecodedWatermark, read, read_in_file
-from ..watermark.several_watermarks import read_all
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.watermark.reading import COPY_SIDES, DecodedWatermark, read, read_in_file
+from facechain.media.watermark.several_watermarks import read_all
+
 from .manifest_parser import read_registrations
 from .marked_by_us_interface import KnownComposites, OwnImages
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ..metadata.blocks import find_packets
-from ..metadata.xmp import read_property
+from facechain.media.metadata.blocks import find_packets
+from facechain.media.metadata.xmp import read_property
 
 SOURCES: Final = "http://cv.iptc.org/newscodes/digitalsourcetype/"
 """The URI prefix of IPTC's Digital Source Types."""

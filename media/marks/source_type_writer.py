@@ -10,10 +10,11 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from ..errors import MarkError
-from ..metadata import xmp
-from ..metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
-from ..reencoding.edit_result import EditedFile
+from facechain.media.errors import MarkError
+from facechain.media.metadata import xmp
+from facechain.media.metadata.blocks import MetadataKind, PacketTooLarge, edit_blocks
+from facechain.media.reencoding.edit_result import EditedFile
+
 from .facts.fact_types import Origin
 from .facts.origin_from_history import ORIGINS
 from .facts.reader import read_manifest_facts

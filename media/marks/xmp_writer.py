@@ -10,9 +10,17 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ..formats.chunks import APP0, APP1, WEBP_START, jpeg_segments, png_chunks, webp_chunk, webp_chunks
-from ..formats.identification import JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..metadata.blocks import (
+from facechain.media.formats.chunks import (
+    APP0,
+    APP1,
+    WEBP_START,
+    jpeg_segments,
+    png_chunks,
+    webp_chunk,
+    webp_chunks,
+)
+from facechain.media.formats.identification import JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.metadata.blocks import (
     EXIF_NAME,
     MetadataBlock,
     MetadataKind,
@@ -22,7 +30,7 @@ from ..metadata.blocks import (
     jpeg_packet,
     png_packet,
 )
-from ..metadata.tiff import BYTE, XMP_TAG, Tiff
+from facechain.media.metadata.tiff import BYTE, XMP_TAG, Tiff
 
 WEBP_HAS_PACKET: Final = 0x04
 WEBP_HAS_ALPHA: Final = 0x10

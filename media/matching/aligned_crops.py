@@ -14,7 +14,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.find_inner_image import TOLERANCE
+from facechain.media.pixels.find_inner_image import TOLERANCE
+
 from .common_grid import Array, Placement, WorkingCopy, resized, to_pixels
 from .outlines import PLAIN_SHARE_MIN
 

@@ -19,7 +19,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.find_inner_image import find_inner_images
+from facechain.media.pixels.find_inner_image import find_inner_images
+
 from .common_grid import (
     AlignedImages,
     Array,

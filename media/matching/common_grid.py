@@ -16,8 +16,8 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..pixels.pixel_hashing import Pixels
-from ..pixels.scaling import reduced
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.scaling import reduced
 
 Array = NDArray[Any]
 Placement = NDArray[np.float64]

@@ -11,13 +11,14 @@ from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from ..pixels import pixel_hashing as images
-from ..pixels.transparent_backgrounds import on_background_of
+from facechain.media.pixels import pixel_hashing as images
+from facechain.media.pixels.transparent_backgrounds import on_background_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
+
     from .common_grid import Placement, WorkingCopy
     from .differences import Differences
 

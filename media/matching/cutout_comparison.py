@@ -12,8 +12,9 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.pixel_hashing import Pixels
-from ..pixels.query_transforms import QueryTransform
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.query_transforms import QueryTransform
+
 from .aligned_crops import without_repeated_edges
 from .alignment import REFINING_SIDES, refined_placement
 from .common_grid import WorkingCopy, blurred, resized_to

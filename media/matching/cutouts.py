@@ -17,10 +17,11 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.find_inner_image import TOLERANCE
-from ..pixels.perceptual_hashing import GRID, is_distinctive, perceptual_hashes
-from ..pixels.pixel_hashing import Pixels
-from ..pixels.query_transforms import QueryHash, QueryTransform
+from facechain.media.pixels.find_inner_image import TOLERANCE
+from facechain.media.pixels.perceptual_hashing import GRID, is_distinctive, perceptual_hashes
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.query_transforms import QueryHash, QueryTransform
+
 from .aligned_crops import padded_squares
 from .changed_regions import corners_of
 from .common_grid import Array, Placement, blurred, resized, to_pixels

@@ -9,7 +9,7 @@ import numpy as np
 from .common_grid import WorkingCopy, blurred, resized
 
 if TYPE_CHECKING:
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
 
 SIDE_PIXELS: Final = 192
 DETAIL_LEVELS: Final = 4.0

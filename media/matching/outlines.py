@@ -15,7 +15,8 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..pixels.find_inner_image import TOLERANCE
+from facechain.media.pixels.find_inner_image import TOLERANCE
+
 from .changed_regions import plain_pixels
 from .common_grid import Array, resized
 

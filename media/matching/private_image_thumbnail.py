@@ -10,7 +10,8 @@ from dataclasses import replace
 from io import BytesIO
 from typing import Final
 
-from ..pixels.pixel_hashing import ImageRejected, Pixels, decode_image
+from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image
+
 from .comparison import Comparison, ComparisonOutcome, compare
 
 REFERENCE_SIDE_PIXELS: Final = 256

@@ -19,12 +19,13 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from ...consensus.base.errors import DecodeError
-from ..errors import MarkError
-from ..formats import chunks
-from ..formats.chunks import Chunk
-from ..formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..formats.png_text import PngText, png_texts
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.errors import MarkError
+from facechain.media.formats import chunks
+from facechain.media.formats.chunks import Chunk
+from facechain.media.formats.identification import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.formats.png_text import PngText, png_texts
+
 from .heif_items import HeifItem, find_items
 from .jpeg_mpf_index import repair_mpf_index
 from .tiff import BYTE, XMP_TAG, Tiff, TiffField

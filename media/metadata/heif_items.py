@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, NamedTuple
 
-from ..formats.chunks import Chunk, media_boxes
+from facechain.media.formats.chunks import Chunk, media_boxes
 
 ITEMS_MAX: Final = 4_096
 """Maximum number of images and metadata blocks ("items") read from one AVIF or HEIC file.

@@ -9,8 +9,9 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from ..formats.chunks import APP2, END_OF_IMAGE, Chunk, jpeg_segments
-from ..formats.identification import JPEG, format_of
+from facechain.media.formats.chunks import APP2, END_OF_IMAGE, Chunk, jpeg_segments
+from facechain.media.formats.identification import JPEG, format_of
+
 from .tiff import Tiff
 
 NAME: Final = b"MPF\0"

@@ -12,9 +12,10 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from ..formats import chunks
-from ..formats.identification import GIF, JPEG, PNG, WEBP, format_of
-from ..formats.png_text import TEXT_CHUNKS
+from facechain.media.formats import chunks
+from facechain.media.formats.identification import GIF, JPEG, PNG, WEBP, format_of
+from facechain.media.formats.png_text import TEXT_CHUNKS
+
 from .blocks import EXIF_NAME, JPEG_EXTENDED_XMP, JPEG_XMP, Splice, apply_splices
 from .jpeg_mpf_index import find_index, first_image_end
 

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..errors import MarkError
+from facechain.media.errors import MarkError
 
 _CHANNELS: Final = (1, 3, 4)
 

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..formats.chunks import png_chunks
-from ..formats.identification import AVIF, PNG, Format
-from ..metadata.heif_items import inner_boxes
+from facechain.media.formats.chunks import png_chunks
+from facechain.media.formats.identification import AVIF, PNG, Format
+from facechain.media.metadata.heif_items import inner_boxes
 
 if TYPE_CHECKING:
     from PIL import Image

@@ -13,8 +13,9 @@ from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from ..metadata.blocks import MetadataKind, find_blocks
-from ..metadata.tiff import TYPE_BYTES, Tiff
+from facechain.media.metadata.blocks import MetadataKind, find_blocks
+from facechain.media.metadata.tiff import TYPE_BYTES, Tiff
+
 from .frames import decoding, open_checked
 from .limits import ImageRejected
 

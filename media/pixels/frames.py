@@ -12,10 +12,11 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.base.errors import DecodeError
-from ..formats.chunks import png_chunks, webp_chunks
-from ..formats.identification import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..metadata.tiff import Tiff
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.formats.chunks import png_chunks, webp_chunks
+from facechain.media.formats.identification import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.metadata.tiff import Tiff
+
 from .full_depth_frame import Frame, frame_of, shallow_frame, turned
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .open_image import ImageUnreadable, exif_orientation, find_orientation, open_with_pillow

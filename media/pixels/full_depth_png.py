@@ -5,8 +5,9 @@ from __future__ import annotations
 import struct
 import zlib
 
-from ..formats.chunks import png_chunk
-from ..formats.identification import PNG_SIGNATURE
+from facechain.media.formats.chunks import png_chunk
+from facechain.media.formats.identification import PNG_SIGNATURE
+
 from .frames import decoding, read_frames
 from .full_depth_frame import RGBA
 from .png_encoding import encode_png

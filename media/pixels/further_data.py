@@ -12,11 +12,12 @@ import zlib
 from collections.abc import Mapping
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
-from ..formats.chunks import png_chunks, webp_chunk, webp_chunks, webp_file
-from ..formats.identification import BMP, PNG, TIFF, WEBP, format_of
-from ..formats.tiff_compression import USED_BYTES
-from ..metadata.tiff import SUBDIRECTORIES, TYPE_BYTES, Directory, Tiff, TiffField
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.formats.chunks import png_chunks, webp_chunk, webp_chunks, webp_file
+from facechain.media.formats.identification import BMP, PNG, TIFF, WEBP, format_of
+from facechain.media.formats.tiff_compression import USED_BYTES
+from facechain.media.metadata.tiff import SUBDIRECTORIES, TYPE_BYTES, Directory, Tiff, TiffField
+
 from .frames import read_frames
 from .limits import ImageRejected
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.exit_codes import ExitCode
-from ..formats.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
-from ..formats.identification import (
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.formats.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
+from facechain.media.formats.identification import (
     FORMATS,
     GIF,
     JPEG,

@@ -13,9 +13,10 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.base.errors import ConsensusError
-from ..formats.identification import AVIF, HEIC, Format, describe_bytes, format_of
-from ..system.install_hints import install_hint
+from facechain.consensus.base.errors import ConsensusError
+from facechain.media.formats.identification import AVIF, HEIC, Format, describe_bytes, format_of
+from facechain.media.system.install_hints import install_hint
+
 from .limits import describe_rejection
 
 if TYPE_CHECKING:

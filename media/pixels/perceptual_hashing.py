@@ -16,7 +16,7 @@ import math
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
-from ...consensus.payloads import PERCEPTUAL_BYTES
+from facechain.consensus.payloads import PERCEPTUAL_BYTES
 
 if TYPE_CHECKING:
     import numpy as np

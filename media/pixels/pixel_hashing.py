@@ -15,11 +15,12 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import sha256, tagged_hash
-from ..formats.chunks import png_chunks, webp_chunks
-from ..formats.identification import AVIF, FORMATS, HEIC, JPEG, PNG_SIGNATURE, WEBP, format_of
-from ..formats.identification import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256, tagged_hash
+from facechain.media.formats.chunks import png_chunks, webp_chunks
+from facechain.media.formats.identification import AVIF, FORMATS, HEIC, JPEG, PNG_SIGNATURE, WEBP, format_of
+from facechain.media.formats.identification import MAX_FILE_BYTES as MAX_FILE_BYTES  # noqa: PLC0414 - the limit of `decode_image`
+
 from .frames import (
     decoding,
     first_frame_as_shown,

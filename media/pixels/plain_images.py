@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from ..formats.identification import JPEG
+from facechain.media.formats.identification import JPEG
+
 from .frames import is_large
 from .perceptual_hashing import perceptual_hashes
 from .pixel_hashing import ImageRejected, Pixels, decode_image, pixel_hash

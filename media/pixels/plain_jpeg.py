@@ -11,7 +11,8 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
-from ..formats.chunks import APP0, START_OF_SCAN, jpeg_segments
+from facechain.media.formats.chunks import APP0, START_OF_SCAN, jpeg_segments
+
 from .limits import MAX_SIDE_PIXELS
 from .open_image import ImageUnreadable, open_with_pillow
 

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from ..formats.identification import PNG
+from facechain.media.formats.identification import PNG
+
 from .perceptual_hashing import perceptual_hashes
 from .pixel_hashing import Pixels
 from .png_batch_decoder import decode_png_batch

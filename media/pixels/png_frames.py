@@ -17,8 +17,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from ..formats.chunks import png_chunk, png_chunks
-from ..formats.identification import PNG_SIGNATURE
+from facechain.media.formats.chunks import png_chunk, png_chunks
+from facechain.media.formats.identification import PNG_SIGNATURE
+
 from .full_depth_frame import Box, Frame, Samples, frame_of, with_alpha
 from .limits import PNG_HEADER_BYTES, PNG_OTHER_PIXEL_CHUNKS, ImageRejected, check_animation, misplaced_pixels
 from .open_image import PNG_DEPTH_AT, open_with_pillow

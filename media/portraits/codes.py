@@ -12,7 +12,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.latent_vectors import OFFSET, SCALE, UNIFORMS_PER_VALUE, latent_stream
+from facechain.consensus.latent_vectors import OFFSET, SCALE, UNIFORMS_PER_VALUE, latent_stream
+
 from .labels import PortraitRequest, portrait_request
 from .options import ATTRIBUTES, PortraitOptions
 from .varieties import IDENTITY_SIZES, MAX_JITTER, PART_SIZES, UNIT, VARIETIES

@@ -7,24 +7,24 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from facechain.media.built_in_generators import (
-    is_provable,
-)
-
-from ...consensus.audit.model_terms import (
+from facechain.consensus.audit.model_terms import (
     DECLARED_ORIGIN,
     PORTRAITS_GENERATOR,
     generation_details,
     has_declared_origin,
 )
-from ...consensus.enums_and_permissions import Kind, StageType
-from ...consensus.payloads import ImageBatch, Stage
-from ...consensus.statement import ABSENT, Statement, seed_commitment
-from ..errors import ConfigError, ExplainedError
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.payloads import ImageBatch, Stage
+from facechain.consensus.statement import ABSENT, Statement, seed_commitment
+from facechain.media.built_in_generators import (
+    is_provable,
+)
+from facechain.media.errors import ConfigError, ExplainedError
+
 from .options import PortraitOptions
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 PORTRAITS_SHA256: Final = bytes.fromhex(PORTRAITS_GENERATOR)
 """The hash of the built-in generator `portraits`. To recognise a model, ask `built_in_generators`."""
@@ -89,7 +89,7 @@ def published_recipe(batch: Statement, find: Callable[[bytes], Statement | None]
 
     `find` returns the statement with an id from the node's own chain.
     """
-    from ...consensus.audit.counting_statements import lineage
+    from facechain.consensus.audit.counting_statements import lineage
 
     def stage(reference: bytes) -> Statement | None:
         found = find(reference)

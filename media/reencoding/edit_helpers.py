@@ -18,9 +18,9 @@ import numpy as np
 from PIL import Image
 from PIL.Image import Transpose
 
-from ..formats.identification import format_of
-from ..pixels.frames import AS_STORED, read_frames
-from ..pixels.full_depth_frame import RGBA, Box, Frame, Samples, turned
+from facechain.media.formats.identification import format_of
+from facechain.media.pixels.frames import AS_STORED, read_frames
+from facechain.media.pixels.full_depth_frame import RGBA, Box, Frame, Samples, turned
 
 Setting = TypeVar("Setting")
 

@@ -15,7 +15,8 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ..formats.identification import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from facechain.media.formats.identification import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+
 from .edit_helpers import Edit
 from .edit_result import EditedFile
 from .replace_avif_pixels import reencode_avif

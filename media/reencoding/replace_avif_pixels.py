@@ -13,11 +13,12 @@ from collections.abc import Iterator, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from ..formats.chunks import Chunk
-from ..metadata.heif_items import find_items, inner_boxes
-from ..pixels.frames import open_checked, read_frames
-from ..pixels.full_depth_frame import RGBA
-from ..pixels.open_image import find_orientation
+from facechain.media.formats.chunks import Chunk
+from facechain.media.metadata.heif_items import find_items, inner_boxes
+from facechain.media.pixels.frames import open_checked, read_frames
+from facechain.media.pixels.full_depth_frame import RGBA
+from facechain.media.pixels.open_image import find_orientation
+
 from .edit_helpers import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
 from .edit_result import EditedFile
 

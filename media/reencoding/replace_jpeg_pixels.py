@@ -9,11 +9,12 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image, JpegImagePlugin
 
-from ..formats.chunks import APP0, APP11, APP14, COMMENT, Chunk, jpeg_segments
-from ..metadata.jpeg_mpf_index import first_image_end, repair_mpf_index
-from ..pixels.frames import open_checked
-from ..pixels.full_depth_frame import Samples
-from ..pixels.open_image import find_orientation
+from facechain.media.formats.chunks import APP0, APP11, APP14, COMMENT, Chunk, jpeg_segments
+from facechain.media.metadata.jpeg_mpf_index import first_image_end, repair_mpf_index
+from facechain.media.pixels.frames import open_checked
+from facechain.media.pixels.full_depth_frame import Samples
+from facechain.media.pixels.open_image import find_orientation
+
 from .edit_helpers import (
     QUALITY_RAISED,
     Edit,

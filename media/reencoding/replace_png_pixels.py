@@ -15,9 +15,10 @@ from typing import Any, Final
 import numpy as np
 from PIL import Image
 
-from ..formats.chunks import PNG_START, Chunk, png_chunk, png_chunks
-from ..pixels.full_depth_frame import Box, Samples
-from ..pixels.open_image import exif_orientation
+from facechain.media.formats.chunks import PNG_START, Chunk, png_chunk, png_chunks
+from facechain.media.pixels.full_depth_frame import Box, Samples
+from facechain.media.pixels.open_image import exif_orientation
+
 from .edit_helpers import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
 from .edit_result import EditedFile
 

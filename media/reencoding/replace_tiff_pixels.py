@@ -15,11 +15,12 @@ from typing import Final, TypeAlias
 import numpy as np
 from PIL.Image import Transpose
 
-from ..metadata.exif import MAKER_NOTE
-from ..metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
-from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
-from ..pixels.full_depth_frame import RGBA, Samples
-from ..pixels.open_image import ORIENTATION, TURNS
+from facechain.media.metadata.exif import MAKER_NOTE
+from facechain.media.metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
+from facechain.media.pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
+from facechain.media.pixels.full_depth_frame import RGBA, Samples
+from facechain.media.pixels.open_image import ORIENTATION, TURNS
+
 from .edit_helpers import Edit, as_stored, channels_of, inks_for
 from .edit_result import EditedFile
 

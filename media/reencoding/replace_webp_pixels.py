@@ -10,9 +10,10 @@ from functools import cache
 from itertools import chain
 from typing import Final
 
-from ..formats.chunks import Chunk, webp_chunk, webp_chunks, webp_file
-from ..pixels.full_depth_frame import Box, Samples
-from ..pixels.open_image import exif_orientation
+from facechain.media.formats.chunks import Chunk, webp_chunk, webp_chunks, webp_file
+from facechain.media.pixels.full_depth_frame import Box, Samples
+from facechain.media.pixels.open_image import exif_orientation
+
 from .edit_helpers import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
 from .edit_result import EditedFile
 

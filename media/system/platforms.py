@@ -4,7 +4,7 @@ import io
 import sys
 from typing import Final, Literal
 
-from ..errors import REFUSED, ExplainedError
+from facechain.media.errors import REFUSED, ExplainedError
 
 
 def _has_posix_calls() -> bool:

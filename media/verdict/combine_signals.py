@@ -10,11 +10,12 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.extract_provenance import erased_by
-from ...consensus.audit.revocation import Cause
-from ...consensus.withhold_or_erase_requests import Publication
-from ..marks.facts.fact_types import FileFacts, Presence
-from ..matching.false_match_rate import describe_false_match_chance
+from facechain.consensus.audit.extract_provenance import erased_by
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.marks.facts.fact_types import FileFacts, Presence
+from facechain.media.matching.false_match_rate import describe_false_match_chance
+
 from .metadata_signals import check_manifest, check_metadata, trusted_signer
 from .registry_signals import (
     check_registry,
@@ -27,7 +28,8 @@ from .results import Confidence, Detection, Finding, Signal, SignalResult, Verdi
 from .sentence_formatting import sentence
 
 if TYPE_CHECKING:
-    from ..pixels.pixel_hashing import ImageRejected
+    from facechain.media.pixels.pixel_hashing import ImageRejected
+
     from .examine_image import AuditedImage
     from .registry_search import Lookup, Watermark
 

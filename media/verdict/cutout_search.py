@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from ..pixels.query_transforms import QueryHash
+from facechain.media.pixels.query_transforms import QueryHash
+
 from .registry_search import Candidate, VisualSearch
 
 NEAREST_MIN: Final = 7

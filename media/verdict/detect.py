@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
-from ..marks.facts.reader import read_facts
-from ..pixels.pixel_hashing import ImageRejected
+from facechain.media.marks.facts.reader import read_facts
+from facechain.media.pixels.pixel_hashing import ImageRejected
+
 from .combine_signals import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
 from .examine_image import AuditedImage, examine_image
 
 if TYPE_CHECKING:
-    from ..marks.facts.trust_lists import TrustLists
-    from ..watermark.trustmark_reader import TrustMarkReader
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .registry_search import Lookup
     from .results import Detection
 

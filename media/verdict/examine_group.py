@@ -7,12 +7,13 @@ from contextlib import suppress
 from dataclasses import fields, replace
 from typing import Any, Final
 
-from ..formats.identification import PNG
-from ..pixels.frames import is_large
-from ..pixels.further_data import EXAMINED_SIDE_PIXELS_MAX, find_further_data
-from ..pixels.pixel_hashing import ImageRejected, file_hash, pixel_hash
-from ..pixels.plain_images import hash_plain_images
-from ..pixels.png_batch_decoder import is_bare
+from facechain.media.formats.identification import PNG
+from facechain.media.pixels.frames import is_large
+from facechain.media.pixels.further_data import EXAMINED_SIDE_PIXELS_MAX, find_further_data
+from facechain.media.pixels.pixel_hashing import ImageRejected, file_hash, pixel_hash
+from facechain.media.pixels.plain_images import hash_plain_images
+from facechain.media.pixels.png_batch_decoder import is_bare
+
 from .examine_image import AuditedImage, examine_image
 
 _HASH_FIELDS: Final = tuple(item.name for item in fields(AuditedImage) if item.name not in {"pixels", "data"})

@@ -6,10 +6,11 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ...consensus.audit.evidence_verification import Subject
-    from ..pixels.pixel_hashing import Pixels
-    from ..pixels.query_transforms import QueryHash
-    from ..watermark.trustmark_reader import TrustMarkReader
+    from facechain.consensus.audit.evidence_verification import Subject
+    from facechain.media.pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.query_transforms import QueryHash
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .registry_search import Watermark
 
 
@@ -54,7 +55,7 @@ class AuditedImage:
     @property
     def subject(self) -> Subject:
         """The image's pixel hash and file hash, in the form needed to verify a proof that it was registered."""
-        from ...consensus.audit.evidence_verification import Subject
+        from facechain.consensus.audit.evidence_verification import Subject
 
         return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
 
@@ -65,8 +66,8 @@ class AuditedImage:
         the original of an edited copy is found. The result is empty for a featureless image, such as a flat
         colour.
         """
-        from ..pixels.perceptual_hashing import is_distinctive
-        from ..pixels.query_transforms import QueryHash, QueryTransform, query_hashes
+        from facechain.media.pixels.perceptual_hashing import is_distinctive
+        from facechain.media.pixels.query_transforms import QueryHash, QueryTransform, query_hashes
 
         if self.pixels is not None:
             return query_hashes(self.pixels, shown=self.shown)
@@ -78,8 +79,9 @@ class AuditedImage:
         facechain's own watermark is tried first. If `trustmarks` is given, Adobe's TrustMark watermark is
         tried next. If the image has several of facechain's, the result lists the rest in `others`.
         """
-        from ..watermark.reading import read_in_file
-        from ..watermark.several_watermarks import read_all
+        from facechain.media.watermark.reading import read_in_file
+        from facechain.media.watermark.several_watermarks import read_all
+
         from .registry_search import Watermark
 
         if self.pixels is None:
@@ -94,7 +96,7 @@ class AuditedImage:
     @property
     def may_have_watermark(self) -> bool:
         """Whether the image is large enough to carry a readable watermark."""
-        from ..watermark.reading import READABLE_SIDE
+        from facechain.media.watermark.reading import READABLE_SIDE
 
         return self.pixels is not None and min(self.pixels.width, self.pixels.height) >= READABLE_SIDE
 
@@ -109,7 +111,7 @@ class AuditedImage:
         `reference` is the registered file's content. Manifests are compared only by their unique ids
         (labels). The result is False if `reference` is None or its SHA-256 is not `registered_hash`.
         """
-        from ..pixels.pixel_hashing import file_hash
+        from facechain.media.pixels.pixel_hashing import file_hash
 
         if reference is None or file_hash(reference) != registered_hash:
             return False
@@ -122,9 +124,9 @@ class AuditedImage:
 
 def examine_image(data: bytes, name: str) -> AuditedImage:
     """Decode and hash an image file. Raise ImageRejected if it is not an image, is damaged or is too large."""
-    from ..pixels.further_data import EXAMINED_SIDE_PIXELS_MAX, find_further_data
-    from ..pixels.perceptual_hashing import perceptual_hash
-    from ..pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
+    from facechain.media.pixels.further_data import EXAMINED_SIDE_PIXELS_MAX, find_further_data
+    from facechain.media.pixels.perceptual_hashing import perceptual_hash
+    from facechain.media.pixels.pixel_hashing import ImageRejected, decode_as_displayed, decode_image
 
     note = None
     try:
@@ -145,8 +147,8 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
 
     `note` says why the image cannot be registered. If it is given, no pixel hash is computed.
     """
-    from ..pixels.pixel_hashing import file_hash, is_known_by_file, pixel_hash
-    from ..pixels.query_transforms import displayed_perceptual_hash
+    from facechain.media.pixels.pixel_hashing import file_hash, is_known_by_file, pixel_hash
+    from facechain.media.pixels.query_transforms import displayed_perceptual_hash
 
     return AuditedImage(
         path=name,
@@ -163,8 +165,8 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
 
 def _manifests(data: bytes) -> list[str]:
     """Return the unique ids (labels) of the C2PA manifests in an image file, oldest first."""
-    from ...consensus.base.errors import DecodeError
-    from ..marks.manifest_parser import find_store, split_store
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.media.marks.manifest_parser import find_store, split_store
 
     store = find_store(data)
     try:

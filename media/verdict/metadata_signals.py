@@ -9,9 +9,17 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.audit.declared_image_kind import claimed_as
-from ..marks.facts.fact_types import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
-from ..marks.manifest_parser import FACES_COVERED, FACES_REPLACED
+from facechain.consensus.audit.declared_image_kind import claimed_as
+from facechain.media.marks.facts.fact_types import (
+    Certificate,
+    FileFacts,
+    ManifestFacts,
+    Origin,
+    Presence,
+    Step,
+)
+from facechain.media.marks.manifest_parser import FACES_COVERED, FACES_REPLACED
+
 from .results import Confidence, Finding, Signal, SignalResult
 from .sentence_formatting import join_with_and, on_date
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..marks.facts.fact_types import Certificate, ManifestFacts, Presence, Step
-from ..marks.facts.origin_from_history import facts_of
-from ..marks.facts.reader import read_facts, read_manifest_facts
-from ..marks.facts.trust_lists import TrustLists
-from ..marks.source_type_reader import term_of
+from facechain.media.marks.facts.fact_types import Certificate, ManifestFacts, Presence, Step
+from facechain.media.marks.facts.origin_from_history import facts_of
+from facechain.media.marks.facts.reader import read_facts, read_manifest_facts
+from facechain.media.marks.facts.trust_lists import TrustLists
+from facechain.media.marks.source_type_reader import term_of
+
 from .metadata_signals import check_manifest, check_metadata
 from .results import SignalResult
 

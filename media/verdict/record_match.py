@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from ...consensus.image_records import Record
+    from facechain.consensus.image_records import Record
 
 
 class HashedImage(Protocol):

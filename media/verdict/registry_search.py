@@ -10,16 +10,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.audit.judgement import Judgement, judge_copy, not_found
-from ...consensus.audit.revocation import Cause, Reason, Severity
-from ..matching.best_match import COMPARED_MAX, NOMINATED_MAX, choose_best_match
-from ..matching.comparison import Comparison, ComparisonOutcome, Part
-from ..matching.false_match_rate import false_match_chance
-from ..pixels.perceptual_hashing import MATCH_DISTANCE
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.judgement import Judgement, judge_copy, not_found
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
+from facechain.media.matching.best_match import COMPARED_MAX, NOMINATED_MAX, choose_best_match
+from facechain.media.matching.comparison import Comparison, ComparisonOutcome, Part
+from facechain.media.matching.false_match_rate import false_match_chance
+from facechain.media.pixels.perceptual_hashing import MATCH_DISTANCE
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 NAMED_COMPARED_MAX: Final = 4
 """If several registered images share one watermark code, only this many are compared with the checked image.

@@ -10,15 +10,17 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.combine_registrations import Result, author_label, objections, result_of
-from ...consensus.audit.revocation import Cause
-from ..marks.generator_model import model_label, name_in, version_in
-from ..matching.comparison import ComparisonOutcome
+from facechain.consensus.audit.combine_registrations import Result, author_label, objections, result_of
+from facechain.consensus.audit.revocation import Cause
+from facechain.media.marks.generator_model import model_label, name_in, version_in
+from facechain.media.matching.comparison import ComparisonOutcome
+
 from .results import Confidence, Finding, Signal, SignalResult
 from .sentence_formatting import on_date, sentence, share_and_place
 
 if TYPE_CHECKING:
-    from ...consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
+
     from .registry_search import Candidate, Lookup, Watermark, WatermarkedImage
 
 _FINDINGS: Final = {

@@ -9,14 +9,15 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from ...consensus.base.exit_codes import ExitCode
-from ..marks.generator_model import name_for_programs
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.marks.generator_model import name_for_programs
 
 if TYPE_CHECKING:
-    from ...consensus.audit.combine_registrations import Result
-    from ...consensus.audit.extract_provenance import Provenance
-    from ..marks.facts.fact_types import FileFacts
-    from ..matching.comparison import Part
+    from facechain.consensus.audit.combine_registrations import Result
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.media.marks.facts.fact_types import FileFacts
+    from facechain.media.matching.comparison import Part
+
     from .registry_search import Candidate, Lookup
 
 

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from ..matching.comparison import Part
+    from facechain.media.matching.comparison import Part
 
 SHORT_CHARACTERS: Final = 12
 OFF_CENTRE_MIN: Final = 0.1

@@ -19,10 +19,16 @@ from typing import TYPE_CHECKING, Any, Final
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
-from ...consensus.base.hashing import sha256
-from ...consensus.base.signing import NodeKey, Purpose, signed_message, verify_signature
-from ..errors import ExplainedError
-from ..marks.certificates import is_for_claims, is_issued_under, is_signed_by, pem_of, signing_parameters
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import NodeKey, Purpose, signed_message, verify_signature
+from facechain.media.errors import ExplainedError
+from facechain.media.marks.certificates import (
+    is_for_claims,
+    is_issued_under,
+    is_signed_by,
+    pem_of,
+    signing_parameters,
+)
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes

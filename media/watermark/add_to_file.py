@@ -13,13 +13,14 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from ..errors import MarkError, WatermarkImpossibleError
-from ..pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
-from ..pixels.pixel_hashing import Pixels, decode_as_displayed
-from ..pixels.scaling import reduced
-from ..reencoding.edit_helpers import Survival, encoded
-from ..reencoding.edit_result import EditedFile
-from ..reencoding.reencode import reencode
+from facechain.media.errors import MarkError, WatermarkImpossibleError
+from facechain.media.pixels.full_depth_frame import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
+from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed
+from facechain.media.pixels.scaling import reduced
+from facechain.media.reencoding.edit_helpers import Survival, encoded
+from facechain.media.reencoding.edit_result import EditedFile
+from facechain.media.reencoding.reencode import reencode
+
 from .embedding import LEAST_SIDE, Replaced, without_watermark
 from .interface import BUILT_IN_WATERMARKS, Watermarks
 

@@ -18,9 +18,10 @@ import cv2
 import numpy as np
 from PIL import Image
 
-from ..errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
-from ..pixels.pixel_hashing import Pixels
-from ..pixels.scaling import reduced
+from facechain.media.errors import AlreadyWatermarkedError, WatermarkImpossibleError, WatermarkSizeError
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.scaling import reduced
+
 from .error_correction import encode, nearest_words, word_of
 from .high_pass import LumaPlane, faint_detail, fold, grey_of, jpeg_working_copy, unfold, working_copy
 from .old_watermark_removal import cancelling_change

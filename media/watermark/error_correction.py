@@ -18,7 +18,8 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.base.hashing import tagged_hash
+from facechain.consensus.base.hashing import tagged_hash
+
 from .registration_code import CODE_BYTES
 
 CHECK_BYTES: Final = 3

@@ -17,7 +17,7 @@ from PIL import Image
 from .wave_pattern import WAVES, Carriers
 
 if TYPE_CHECKING:
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
 
 SIDE: Final = 320
 """For watermarking, an image is resized to the area of a square with this side length in pixels."""

@@ -11,7 +11,8 @@ from typing import Final, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from ..pixels.pixel_hashing import Pixels
+from facechain.media.pixels.pixel_hashing import Pixels
+
 from .embedding import LEAST_SIDE, check_size, embed
 from .reading import DecodedWatermark, read_whole
 from .registration_code import WATERMARK

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 
-from ..pixels.pixel_hashing import decode_if_rotated
+from facechain.media.pixels.pixel_hashing import decode_if_rotated
+
 from .autocorrelation_search import placements_in
 from .error_correction import CHECK_BYTES, code_of, encode, nearest_words
 from .high_pass import SIDE, LumaPlane, faint_detail, fold, grey_of, normalized_detail, working_copy
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
     from PIL.Image import Image
 
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
 
 Result = TypeVar("Result")
 

@@ -22,9 +22,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.statement import seed_commitment
-from ..files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 - this module defines its format
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.statement import seed_commitment
+from facechain.media.files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 - this module defines its format
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4

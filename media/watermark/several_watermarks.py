@@ -18,7 +18,7 @@ from .old_watermark_removal import pattern_of
 from .reading import COPY_SIDES, READABLE_SIDE, SEARCH_PIXELS, DecodedWatermark, read_unmoved, search
 
 if TYPE_CHECKING:
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
 
 WATERMARKS_MAX: Final = 4
 """The most watermarks that are subtracted from one image. This bounds the time."""

@@ -18,10 +18,16 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from ..errors import MarkError, MissingPackageError, WatermarkImpossibleError, WatermarkSizeError
-from ..pixels.pixel_hashing import Pixels
-from ..system.command_lines import quote_program
-from ..system.install_hints import install_hint
+from facechain.media.errors import (
+    MarkError,
+    MissingPackageError,
+    WatermarkImpossibleError,
+    WatermarkSizeError,
+)
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.system.command_lines import quote_program
+from facechain.media.system.install_hints import install_hint
+
 from .registration_code import TRUSTMARKED
 from .trustmark_payload import code_in, payload_of
 

@@ -7,10 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ..errors import MarkError, MissingPackageError
+from facechain.media.errors import MarkError, MissingPackageError
 
 if TYPE_CHECKING:
-    from ..pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
+
     from .trustmark import TrustMarks
 
 _loading: Final = threading.Lock()

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import Any, Final
 
-from ..errors import ConfigError, MissingPackageError
-from ..system.install_hints import install_hint
+from facechain.media.errors import ConfigError, MissingPackageError
+from facechain.media.system.install_hints import install_hint
 
 _OWN_CLUSTER: Final = "local"
 """The address with which Ray starts a new cluster. Given none, it would join one that `ray start` left running."""

@@ -12,7 +12,8 @@ import time
 from collections.abc import Callable
 from typing import Final, TypeVar, cast
 
-from ..system.resources import usable_cores
+from facechain.media.system.resources import usable_cores
+
 from .python_process import can_start, worker_program
 from .worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
 

@@ -6,7 +6,8 @@ import asyncio
 import logging
 from typing import Final
 
-from ..index.block_index import BLOCKS_READ_MAX
+from facechain.node.index.block_index import BLOCKS_READ_MAX
+
 from .base.lanes import Lane, in_lane
 from .handlers.server_config_and_context import ApiContext
 

@@ -15,12 +15,13 @@ from urllib.parse import quote
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from ...consensus.base.errors import ConsensusError
-from ..chain.chain_writer import StorePaused
-from ..image_store.s3_bucket import StorageUnavailable
-from ..store.errors import StoreError
-from ..wire.limits import MAX_HTTP_BODY_BYTES
-from ..wire.stall_limit import sent_bytes, stall_limit
+from facechain.consensus.base.errors import ConsensusError
+from facechain.node.chain.chain_writer import StorePaused
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.store.errors import StoreError
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.node.wire.stall_limit import sent_bytes, stall_limit
+
 from .auth.admin_access import token_required
 from .auth.named_tokens import Scope
 from .auth.token_file import carries_token

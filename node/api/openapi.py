@@ -6,7 +6,8 @@ import re
 from http import HTTPStatus
 from typing import Any, Final
 
-from ...consensus.enums_and_permissions import Role
+from facechain.consensus.enums_and_permissions import Role
+
 from .base.error_responses import PROBLEM_MEDIA_TYPE
 from .base.json_schema_helpers import TEXT, Schema
 from .base.route_types import Access, Query, Route

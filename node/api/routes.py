@@ -8,8 +8,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ...media.dataset.attachments import ATTACHMENT_BYTES_MAX
-from ..wire.limits import BAN_SECONDS
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX
+from facechain.node.wire.limits import BAN_SECONDS
+
 from .base.limits import (
     BAN_SECONDS_MAX,
     BLOCKS_PER_PAGE_MAX,

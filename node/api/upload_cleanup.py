@@ -12,9 +12,10 @@ import logging
 from itertools import cycle
 from typing import Final
 
-from ...consensus.payloads import ImageBatch
-from ..image_store.attachment_status import DueDeletion
-from ..image_store.label_status import parts_of
+from facechain.consensus.payloads import ImageBatch
+from facechain.node.image_store.attachment_status import DueDeletion
+from facechain.node.image_store.label_status import parts_of
+
 from .base.chain_snapshot import ChainSnapshot
 from .base.image_file_storage import ImageFileStore
 from .handlers.server_config_and_context import ApiContext

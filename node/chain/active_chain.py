@@ -19,27 +19,33 @@ from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 
-from ...consensus.base.errors import ConsensusError, RuleViolation, Temporary
-from ...consensus.base.exit_codes import ExitCode
-from ...consensus.block import Block, SealedHeader
-from ...consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
-from ...consensus.params import Genesis, Params
-from ...consensus.state import StateView
-from ...consensus.state_transition import genesis_block
-from ...consensus.statement import Statement
-from ...consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
-from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
-from ..index.block_store import operator_refusals, write_connected, write_header_and_body, write_refused
-from ..index.catalogue import Catalogue
-from ..index.chain_index import ChainReader
-from ..index.erasure_requests import ErasureIndex
-from ..store.errors import StoreError
-from ..store.interface import Reader, Store, Writer
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
-from ..store.record_runs.absence_proof_trees import RunTrees
-from ..store.record_runs.bloom_filters import RunFilters
-from ..store.schema import Table
-from ..sync.limits_and_peer_state import PendingCheckpoint
+from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
+from facechain.consensus.params import Genesis, Params
+from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
+from facechain.consensus.validation import NOTHING_VERIFIED, VerifiedCache, check_body, check_seal, check_time
+from facechain.node.index.block_store import (
+    operator_refusals,
+    write_connected,
+    write_header_and_body,
+    write_refused,
+)
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.erasure_requests import ErasureIndex
+from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Reader, Store, Writer
+from facechain.node.store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees
+from facechain.node.store.record_runs.bloom_filters import RunFilters
+from facechain.node.store.schema import Table
+from facechain.node.sync.limits_and_peer_state import PendingCheckpoint
+
 from .chain_state_queries import ChainReading
 from .checkpoint_votes import CheckpointVotes
 from .evicted_headers import ChainworkMark, EvictedHeaderReader, HeaderEviction

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.base.kv import Overlay, StateReader
-from ...consensus.block import Body, Header
-from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.params import Params
-from ...consensus.pixel_hash_index import RunSource
-from ...consensus.state_transition import Transition
-from ...consensus.statement import Statement
-from ...consensus.upgrade import SUPPORTED_VERSIONS
-from ...consensus.validation import (
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.kv import Overlay, StateReader
+from facechain.consensus.block import Body, Header
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import Params
+from facechain.consensus.pixel_hash_index import RunSource
+from facechain.consensus.state_transition import Transition
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+from facechain.consensus.validation import (
     NOTHING_VERIFIED,
     HeaderContext,
     VerifiedCache,

@@ -5,21 +5,22 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
-from ...consensus.base.kv import StateReader
-from ...consensus.block import Block, SealedHeader
-from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.params import Params
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.upgrade import Schedule, UpgradeNeeded
-from ...consensus.validation import NOTHING_VERIFIED, VerifiedCache
-from ..index.block_store import stored_block
-from ..index.catalogue import Catalogue
-from ..index.chain_index import ChainReader
-from ..index.erasure_requests import ErasureIndex
-from ..store.interface import Reader, Store
-from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
-from ..store.record_runs.bloom_filters import RunFilters
+from facechain.consensus.base.kv import StateReader
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.chain import BlockTree, HeaderNode
+from facechain.consensus.params import Params
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import Schedule, UpgradeNeeded
+from facechain.consensus.validation import NOTHING_VERIFIED, VerifiedCache
+from facechain.node.index.block_store import stored_block
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.erasure_requests import ErasureIndex
+from facechain.node.store.interface import Reader, Store
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees, StoredRuns
+from facechain.node.store.record_runs.bloom_filters import RunFilters
+
 from .block_template import Template, TemplateBase, build_template
 from .pending_blocks import PendingBlocks
 

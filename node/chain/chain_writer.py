@@ -22,15 +22,16 @@ from contextlib import contextmanager
 from functools import partial, wraps
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 
-from ...consensus.base.errors import ConsensusError, RuleViolation
-from ...consensus.block import Block, SealedHeader
-from ...consensus.state import FixedView
-from ...consensus.statement import Statement
-from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, TipState
-from ..mempool.limits import DEFAULT_LIMITS
-from ..mempool.pending_state import lone_sealer
-from ..store.errors import StoreError
-from ..store.schema import PROBE_KEY, Table
+from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.state import FixedView
+from facechain.consensus.statement import Statement
+from facechain.node.mempool import Drop, DurableMempool, MempoolLimits, Submission, TipState
+from facechain.node.mempool.limits import DEFAULT_LIMITS
+from facechain.node.mempool.pending_state import lone_sealer
+from facechain.node.store.errors import StoreError
+from facechain.node.store.schema import PROBE_KEY, Table
+
 from .active_chain import ChainState
 from .block_template import Template
 from .checkpoint_votes import votes_among

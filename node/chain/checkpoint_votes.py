@@ -12,18 +12,18 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ...consensus.base.encoding import as_bytes, as_list, pack, unpack
-from ...consensus.base.errors import ConsensusError
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Checkpoint
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.validation import check_payload_hash
-from ..index.chain_index import ChainReader
-from ..index.checkpoint_votes import voted_blocks, votes_above
-from ..store.errors import StoreError
-from ..store.meta_keys import CHECKPOINT_VOTES_KEY
-from ..store.schema import Table
+from facechain.consensus.base.encoding import as_bytes, as_list, pack, unpack
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_payload_hash
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.checkpoint_votes import voted_blocks, votes_above
+from facechain.node.store.errors import StoreError
+from facechain.node.store.meta_keys import CHECKPOINT_VOTES_KEY
+from facechain.node.store.schema import Table
 
 VOTES_EACH: Final = 16
 """Maximum number of checkpoint votes that the node remembers for each administrator.

@@ -10,16 +10,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.block import HEADER_BYTES, unpack_header
-from ...consensus.chain import BlockTree
-from ...consensus.header_tree_node import StoredHeaderNode
-from ...consensus.proof_of_work import block_work
-from ..index.chain_index import HEADER_FLAG_INVALID
-from ..index.errors import RowDamaged, StoreDamaged
-from ..store.interface import Reader, Store
-from ..store.meta_keys import WORK_PREFIX
-from ..store.schema import Table, height_key
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.block import HEADER_BYTES, unpack_header
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.header_tree_node import StoredHeaderNode
+from facechain.consensus.proof_of_work import block_work
+from facechain.node.index.chain_index import HEADER_FLAG_INVALID
+from facechain.node.index.errors import RowDamaged, StoreDamaged
+from facechain.node.store.interface import Reader, Store
+from facechain.node.store.meta_keys import WORK_PREFIX
+from facechain.node.store.schema import Table, height_key
 
 MARK_EVERY: Final = 256
 HEADERS_KEPT: Final = 16_384

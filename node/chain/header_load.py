@@ -12,14 +12,15 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.hashing import HASH_BYTES, sha256
-from ...consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, unpack_header
-from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.header_tree_node import StoredHeaders
-from ..index.chain_index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
-from ..store.interface import Reader
-from ..store.schema import Table, height_key
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, unpack_header
+from facechain.consensus.chain import BlockTree, HeaderNode
+from facechain.consensus.header_tree_node import StoredHeaders
+from facechain.node.index.chain_index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table, height_key
+
 from .evicted_headers import HEADERS_KEPT, ChainworkMark, due_marks, newest_mark
 from .startup_check import StoreUnsound, unsound_on_error
 

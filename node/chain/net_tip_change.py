@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Block
-from ..index.lazy_block import HeldBodies, ReadBlock
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import Block
+from facechain.node.index.lazy_block import HeldBodies, ReadBlock
+
 from .tip_change_types import ChainUpdate
 
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable
 
-from ...consensus.statement import Statement
-from ..wire.limits import MAX_ORPHAN_BYTES, MAX_ORPHANS
+from facechain.consensus.statement import Statement
+from facechain.node.wire.limits import MAX_ORPHAN_BYTES, MAX_ORPHANS
 
 
 class Orphans:

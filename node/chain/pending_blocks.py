@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ...consensus.block import Block, SealedHeader
-from ...consensus.chain import HeaderNode
-from ..index.block_store import write_header, write_header_and_body
-from ..store.interface import Writer
-from ..store.schema import Table
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.chain import HeaderNode
+from facechain.node.index.block_store import write_header, write_header_and_body
+from facechain.node.store.interface import Writer
+from facechain.node.store.schema import Table
 
 
 class PendingBlocks:

@@ -14,13 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.state import StateView
-from ...consensus.validation import check_producer
-from ..index.chain_index import ChainReader
-from ..store.interface import Store
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.chain import BlockTree, HeaderNode
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.state import StateView
+from facechain.consensus.validation import check_producer
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.store.interface import Store
 
 
 def check_producer_eligible(tree: BlockTree, store: Store, parent: HeaderNode, producer: bytes) -> None:

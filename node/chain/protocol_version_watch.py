@@ -13,7 +13,8 @@ import logging
 import time
 from typing import Final
 
-from ...consensus.upgrade import UpgradeNeeded
+from facechain.consensus.upgrade import UpgradeNeeded
+
 from .active_chain import ChainState
 
 _log = logging.getLogger(__name__)

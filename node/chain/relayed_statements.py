@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ...consensus.base.errors import DecodeError, RuleViolation
-from ...consensus.state_transition import CheckedStatement
-from ...consensus.statement import Statement
-from ...consensus.validation import check_payload_hash
-from ..index.chain_index import references
-from ..mempool import DurableMempool, MempoolRefusal, SequenceGap, TipState
-from ..mempool.pool import DEPENDENCY_CODES
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_payload_hash
+from facechain.node.index.chain_index import references
+from facechain.node.mempool import DurableMempool, MempoolRefusal, SequenceGap, TipState
+from facechain.node.mempool.pool import DEPENDENCY_CODES
+
 from .active_chain import ChainState
 from .orphan_statements import Orphans
 

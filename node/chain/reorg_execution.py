@@ -13,20 +13,26 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.block import Block
-from ...consensus.chain import HeaderNode, ReorgPlan
-from ...consensus.params import Params
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.validation import VerifiedCache, connect_block
-from ..index.block_store import stored_block, write_connected, write_disconnected, write_header_and_body
-from ..index.lazy_block import HeldBodies, ReadBlock
-from ..mempool.limits import KEEP_ROWS_BLOCKS
-from ..store.interface import Writer
-from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY
-from ..store.record_runs.absence_proof_trees import RunTrees, StoredRuns
-from ..store.schema import LEFT_TIP_KEY, Table, height_key
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.block import Block
+from facechain.consensus.chain import HeaderNode, ReorgPlan
+from facechain.consensus.params import Params
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import VerifiedCache, connect_block
+from facechain.node.index.block_store import (
+    stored_block,
+    write_connected,
+    write_disconnected,
+    write_header_and_body,
+)
+from facechain.node.index.lazy_block import HeldBodies, ReadBlock
+from facechain.node.mempool.limits import KEEP_ROWS_BLOCKS
+from facechain.node.store.interface import Writer
+from facechain.node.store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees, StoredRuns
+from facechain.node.store.schema import LEFT_TIP_KEY, Table, height_key
+
 from .checkpoint_votes import BlockPlace, encode_votes, votes_among
 from .tip_change_types import ExecutedPlan, InvalidBlock
 

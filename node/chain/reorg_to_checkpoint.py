@@ -8,9 +8,10 @@ work. It refuses, and alerts the operator, if the switch would undo an earlier c
 
 from __future__ import annotations
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.chain import BlockTree, HeaderNode
-from ..sync.limits_and_peer_state import PendingCheckpoint
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.chain import BlockTree, HeaderNode
+from facechain.node.sync.limits_and_peer_state import PendingCheckpoint
+
 from .checkpoint_votes import BlockPlace
 
 

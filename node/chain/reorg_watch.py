@@ -18,8 +18,9 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Final
 
-from ...consensus.chain import HeaderNode
-from ..mempool import Drop
+from facechain.consensus.chain import HeaderNode
+from facechain.node.mempool import Drop
+
 from .active_chain import ChainState
 from .tip_change_types import ChainUpdate
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from ...consensus.block import Header
-from ...consensus.params import Params
+from facechain.consensus.block import Header
+from facechain.consensus.params import Params
 
 WARN_EVERY_MS: Final = 60_000
 RECENT_MS: Final = 60_000

@@ -13,18 +13,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.exit_codes import ExitCode
-from ...consensus.base.kv import Delta, MissingNode
-from ...consensus.block import Body
-from ...consensus.chain import HeaderNode
-from ...consensus.params import Genesis
-from ...consensus.state import StateView, state_root, sub_roots
-from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader
-from ..index.pruned_body import PrunedBody
-from ..store.errors import INTACT, StoreError, describe_damage
-from ..store.interface import Reader
-from ..store.schema import Table
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.consensus.base.kv import Delta, MissingNode
+from facechain.consensus.block import Body
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.params import Genesis
+from facechain.consensus.state import StateView, state_root, sub_roots
+from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader
+from facechain.node.index.pruned_body import PrunedBody
+from facechain.node.store.errors import INTACT, StoreError, describe_damage
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table
 
 CHECKED_BLOCKS: Final = 32
 """At start-up, the node checks the bodies and undo data of this many of the newest blocks.

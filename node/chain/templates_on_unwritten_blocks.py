@@ -10,15 +10,16 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.kv import MissingNode, Overlay
-from ...consensus.block import SealedHeader
-from ...consensus.header_tree_node import HeaderNode, child_node
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.validation import earliest_time
-from ..index.chain_index import ChainReader
-from ..mempool.persistence import DurableMempool
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.kv import MissingNode, Overlay
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.header_tree_node import HeaderNode, child_node
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import earliest_time
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.mempool.persistence import DurableMempool
+
 from .active_chain import ChainState
 from .block_template import Template, TemplateBase, build_template
 

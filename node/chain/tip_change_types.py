@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Block
-from ...consensus.chain import HeaderNode
-from ...consensus.statement import Statement
-from ...consensus.upgrade import Schedule
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import Block
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import Schedule
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

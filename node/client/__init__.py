@@ -21,15 +21,16 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from ...consensus.audit.combine_registrations import Result
-    from ...consensus.audit.verify_absence import JudgedAbsence
-    from ...consensus.base.signing import LedgerKey
-    from ...consensus.params import Genesis, Params
-    from ...consensus.statement import Statement
-    from ...media.dataset.link import BatchLink
-    from ...media.files.image_finder import LeftOut
-    from ...media.verdict.results import Detection, Finding
-    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.consensus.audit.combine_registrations import Result
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis, Params
+    from facechain.consensus.statement import Statement
+    from facechain.media.dataset.link import BatchLink
+    from facechain.media.files.image_finder import LeftOut
+    from facechain.media.verdict.results import Detection, Finding
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .asynchronous import AsyncNodeClient
     from .auditing.data_set.auditor import verify_batch_proof, verify_data_set
     from .auditing.data_set.results import BatchAudit, BatchShare, DataSetAudit, LooseAudit

@@ -15,8 +15,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
-from ...media.files.temporary import temporary_folder
-from ..settings.data_dir import DataDir
+from facechain.media.files.temporary import temporary_folder
+from facechain.node.settings.data_dir import DataDir
+
 from .auditing.data_set.results import BatchAudit, DataSetAudit
 from .auditing.image.audit import Audit, audit_hash, audit_image
 from .auditing.image.bulk_audit import audit_each
@@ -42,11 +43,12 @@ from .submitting.statement_signing import Author
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ...consensus.base.signing import LedgerKey
-    from ...media.dataset.link import BatchLink
-    from ...media.files.image_finder import LeftOut
-    from ...media.marks.generator_model import Model
-    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.dataset.link import BatchLink
+    from facechain.media.files.image_finder import LeftOut
+    from facechain.media.marks.generator_model import Model
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .auditing.data_set.auditor import Auditor
     from .auditing.data_set.results import BatchShare
     from .auditing.image.bulk_audit import Audited
@@ -307,7 +309,7 @@ class AsyncNodeClient:
         upload: bool,
         regenerate: bool | None,
     ) -> MarkDetector:
-        from ...media.marks.facts.trust_lists import TrustLists
+        from facechain.media.marks.facts.trust_lists import TrustLists
 
         return MarkDetector(
             client=self.api,
@@ -422,7 +424,8 @@ class AsyncNodeClient:
                 package, if installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
-        from ...media.marks.facts.trust_lists import TrustLists
+        from facechain.media.marks.facts.trust_lists import TrustLists
+
         from .compliance.report import check_compliance
 
         return await check_compliance(
@@ -714,7 +717,8 @@ class AsyncNodeClient:
 
         `viewer` is the public key with which that person signs on the chain.
         """
-        from ...consensus.enums_and_permissions import Kind
+        from facechain.consensus.enums_and_permissions import Kind
+
         from .decrypting import draft_grant
 
         payload = await draft_grant(

@@ -17,7 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from ...media.files.synced import make_folders
+from facechain.media.files.synced import make_folders
+
 from .base.asyncio_bridge import in_thread
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 from .base.responses import Fields
@@ -26,10 +27,11 @@ from .submitting.batch_parts import all_parts, is_split_version, registered_part
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-    from ...consensus.base.signing import LedgerKey
-    from ...consensus.image_records import Record
-    from ...consensus.payloads import AnyPayload, ImageBatch, ViewGrant
-    from ...consensus.statement import BatchHeader, Statement
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.image_records import Record
+    from facechain.consensus.payloads import AnyPayload, ImageBatch, ViewGrant
+    from facechain.consensus.statement import BatchHeader, Statement
+
     from .base.low_level_client import NodeApi
 
 FETCHED_AT_ONCE: Final = 8
@@ -102,9 +104,9 @@ class SavedImages:
 
 def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
     """Decode a statement and its payload. Raise CheckFailedError unless it has the id `wanted` and a valid signature."""
-    from ...consensus.base.errors import DecodeError
-    from ...consensus.base.hashing import sha256
-    from ...consensus.statement import Statement
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.consensus.base.hashing import sha256
+    from facechain.consensus.statement import Statement
 
     try:
         statement = Statement.decode(data)
@@ -129,7 +131,7 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
         UsageError: the statement is not a view grant.
         RefusedError: the grant has expired.
     """
-    from ...consensus.payloads import ViewGrant
+    from facechain.consensus.payloads import ViewGrant
 
     statement, payload = checked_statement(await client.statement_bytes(grant_id), grant_id, network_id)
     if not isinstance(payload, ViewGrant):
@@ -149,7 +151,7 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
 
 async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> PrivateBatch:
     """Fetch a private batch by its id. Raise UsageError if the statement is anything else."""
-    from ...consensus.payloads import ImageBatch
+    from facechain.consensus.payloads import ImageBatch
 
     statement, payload = checked_statement(await client.statement_bytes(batch_id), batch_id, network_id)
     header = statement.header.batch
@@ -187,7 +189,7 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
         NotFoundError: the viewer has no grant for the batch.
         RefusedError: all of the viewer's grants have expired.
     """
-    from ..keys import view_keys
+    from facechain.node.keys import view_keys
 
     answer = Fields.of("grants", await client.get(f"/v1/batches/{batch.hex()}/grants"))
     height, ended = answer.number("height"), None
@@ -241,10 +243,10 @@ def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -
 
     A failure is reported in the result's `fault` instead of being raised.
     """
-    from ...consensus.base.hashing import sha256
-    from ...media.formats.identification import format_of
-    from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-    from ..keys.image_encryption import EncryptedFileInvalid, decrypt_image
+    from facechain.consensus.base.hashing import sha256
+    from facechain.media.formats.identification import format_of
+    from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from facechain.node.keys.image_encryption import EncryptedFileInvalid, decrypt_image
 
     failed = partial(DecryptedImage, number=number, record=record, data=None)
     if sha256(sealed) != record.file_hash:
@@ -270,7 +272,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
         CheckFailedError: the derived key does not decrypt the image.
         NotFoundError: the node does not have the image, so the key cannot be tested.
     """
-    from ..keys.image_encryption import content_key
+    from facechain.node.keys.image_encryption import content_key
 
     batch = await find_batch(client, batch_id, network_id)
     if batch.author != author.public:
@@ -379,7 +381,7 @@ async def _resolve_subject(
 async def _content_key(
     client: NodeApi, batch: PrivateBatch, opener: DecryptionKey, network_id: bytes
 ) -> bytes:
-    from ...consensus.base.signing import LedgerKey
+    from facechain.consensus.base.signing import LedgerKey
 
     if isinstance(opener, bytes):
         return opener
@@ -401,7 +403,7 @@ async def _content_key(
 
 def _write(folder: Path, image: DecryptedImage, data: bytes) -> str:
     """Write one image with owner-only permissions and return its name. Never overwrite a different file."""
-    from ..keys.owner_only_files import create_private_file
+    from facechain.node.keys.owner_only_files import create_private_file
 
     path = folder / f"{image.number:08d}{image.suffix}"
     try:
@@ -429,8 +431,8 @@ async def draft_grant(
     the author's signing key from which it is derived. The viewer's public encryption key is taken from the
     node, unverified. The grant for a batch of several parts names the first part, and opens all.
     """
-    from ...consensus.payloads import ViewGrant
-    from ..keys import view_keys
+    from facechain.consensus.payloads import ViewGrant
+    from facechain.node.keys import view_keys
 
     encryption_key = await client.encryption_key(viewer)
     if encryption_key is None:

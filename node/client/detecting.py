@@ -18,13 +18,14 @@ from .base.asyncio_bridge import in_thread
 from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 
 if TYPE_CHECKING:
-    from ...media.files.image_finder import LeftOut
-    from ...media.marks.facts.trust_lists import TrustLists
-    from ...media.verdict.combine_signals import NoLookup
-    from ...media.verdict.examine_image import AuditedImage
-    from ...media.verdict.registry_search import Lookup
-    from ...media.verdict.results import Detection
-    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.media.files.image_finder import LeftOut
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.media.verdict.combine_signals import NoLookup
+    from facechain.media.verdict.examine_image import AuditedImage
+    from facechain.media.verdict.registry_search import Lookup
+    from facechain.media.verdict.results import Detection
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .auditing.image.regeneration_result import Reproduction
     from .auditing.trust.trust_store import TrustStore
     from .base.low_level_client import NodeApi
@@ -109,9 +110,9 @@ class MarkDetector:
         return item
 
     async def _check(self, data: bytes, name: str) -> Detected:
-        from ...media.pixels.pixel_hashing import ImageRejected
-        from ...media.verdict.detect import detect_image
-        from ...media.verdict.results import Finding
+        from facechain.media.pixels.pixel_hashing import ImageRejected
+        from facechain.media.verdict.detect import detect_image
+        from facechain.media.verdict.results import Finding
 
         try:
             found, image = await detect_image(
@@ -130,8 +131,9 @@ class MarkDetector:
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
-        from ...media.verdict.combine_signals import NoLookup
-        from ...media.verdict.registry_search import look_up
+        from facechain.media.verdict.combine_signals import NoLookup
+        from facechain.media.verdict.registry_search import look_up
+
         from .auditing.image.comparing_on_node import UploadingRegistry
         from .auditing.image.remote_registry import RemoteRegistry
 
@@ -169,7 +171,8 @@ def _each_file(
 
     For a file that cannot be read, the error takes the place of the bytes.
     """
-    from ...media.files.image_finder import each_image
+    from facechain.media.files.image_finder import each_image
+
     from .batch.batch_rejection import BatchRejected
 
     for item in given:

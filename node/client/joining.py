@@ -8,9 +8,15 @@ from __future__ import annotations
 
 import asyncio
 
-from ...consensus.params import Genesis
-from ..settings.config import NodeConfig
-from ..settings.genesis_file import MISSING_GENESIS_ADVICE, GenesisDocument, read_genesis, write_document
+from facechain.consensus.params import Genesis
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.genesis_file import (
+    MISSING_GENESIS_ADVICE,
+    GenesisDocument,
+    read_genesis,
+    write_document,
+)
+
 from .base.errors import CheckFailedError, ClientError, UsageError
 from .base.low_level_client import NodeApi
 from .base.node_url import without_credentials

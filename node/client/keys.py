@@ -14,7 +14,7 @@ from .base.errors import NotFoundError, RefusedError, UsageError
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-    from ...consensus.base.signing import LedgerKey
+    from facechain.consensus.base.signing import LedgerKey
 
 _Key = TypeVar("_Key")
 
@@ -31,9 +31,9 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
         RefusedError: the passphrase is wrong, the key is a node's identity key, or other users can read the
             file.
     """
-    from ...consensus.base.signing import LedgerKey
-    from ..keys.external_signer_key import CommandPrivateKey
-    from ..keys.keystore import read_key_file
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.keys.external_signer_key import CommandPrivateKey
+    from facechain.node.keys.keystore import read_key_file
 
     key = _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
     if isinstance(key.private_key, CommandPrivateKey):
@@ -46,7 +46,7 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
 
     Raises the same errors as `read_key`.
     """
-    from ..keys import view_keys
+    from facechain.node.keys import view_keys
 
     try:
         return _load_key(lambda ask: view_keys.read_view_key(path, ask), passphrase)
@@ -59,8 +59,8 @@ def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | 
 
     `read` is given a function that supplies `passphrase` if the file turns out to be encrypted.
     """
-    from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
-    from ..keys.owner_only_files import UnsafePermissions
+    from facechain.node.keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
+    from facechain.node.keys.owner_only_files import UnsafePermissions
 
     def given(name: str) -> bytes:
         if passphrase is None:

@@ -13,8 +13,9 @@ from .asynchronous import PATIENCE_SECONDS, AsyncNodeClient
 from .base.blocking_wrapper import BlockingClient, blocking
 
 if TYPE_CHECKING:
-    from ...media.files.image_finder import LeftOut
-    from ...media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.media.files.image_finder import LeftOut
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+
     from .auditing.image.bulk_audit import Audited
     from .auditing.image.bulk_inputs import AuditSource
     from .base.events import Event

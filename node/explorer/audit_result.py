@@ -9,26 +9,27 @@ import base64
 from enum import StrEnum
 from typing import Any, Final
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.audit.evidence_verification import Subject
-from ...consensus.audit.judgement import Judgement
-from ...consensus.audit.model_terms import registered_terms
-from ...consensus.audit.not_found_reliability import Search
-from ...media.pixels.pixel_hashing import Pixels
-from ...media.verdict.registry_search import Candidate, Lookup
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_not_found_response import search_in
-from ..api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
-from ..api.handlers.detection import DROPPED, Upload, judge_hashes
-from ..api.views.image_registrations import (
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Judgement
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.verdict.registry_search import Candidate, Lookup
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_not_found_response import search_in
+from facechain.node.api.base.limits import CLAIMS_MAX, LOOK_BITS, LOOK_MATCH_DISTANCE, LOOK_PAIRS_MEASURED
+from facechain.node.api.handlers.detection import DROPPED, Upload, judge_hashes
+from facechain.node.api.views.image_registrations import (
     claim_view,
     load_claim,
     search_perceptual_hash,
     search_perceptual_hashes,
 )
-from ..api.views.revocation_status import reasons_view
-from ..index.hamming_scan import HashQuery
-from ..proofs.local_audit import judge_places
+from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.index.hamming_scan import HashQuery
+from facechain.node.proofs.local_audit import judge_places
+
 from .thumbnails import small_copy
 
 __all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url"]

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ...consensus.audit.batch_versions import FILE_LIST_DETAIL
-from ...consensus.withhold_or_erase_requests import FileState
-from ...media.dataset.file_list import ListedFile
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ImageFileStore
-from ..api.views.batch_parts import stage_details
-from ..api.views.served_folder import README_BYTES, is_withheld, served_folder
+from facechain.consensus.audit.batch_versions import FILE_LIST_DETAIL
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.file_list import ListedFile
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.views.batch_parts import stage_details
+from facechain.node.api.views.served_folder import README_BYTES, is_withheld, served_folder
 
 
 def folder_view(

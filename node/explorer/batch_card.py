@@ -10,29 +10,30 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from ...consensus.audit.model_terms import DECLARED_ORIGIN
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import Stage
-from ...consensus.statement import BatchHeader
-from ...media.dataset import card
-from ...media.dataset.built_in_models import VARIETIES
-from ...media.dataset.croissant import Published, croissant_for_page
-from ...media.dataset.fetched_texts import column_meanings, image_file_name
-from ...media.dataset.link import BatchLink
-from ...media.dataset.people import portrait_columns
-from ...media.dataset.published_labels import RecordedFile
-from ...media.dataset.table import CLUSTER, encode_row
-from ...media.dataset.table_summary import summarize_table
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.handlers.batch_contents import HEAD_BYTES, Refusal, hides_card
-from ..api.handlers.batch_downloads import why_no_download, zip_name
-from ..api.handlers.server_config_and_context import ApiContext
-from ..api.views.batch_parts import linked_parts
-from ..api.views.batch_summary import StoredFiles
-from ..image_store.label_status import is_any_withdrawn
-from ..image_store.s3_bucket import StorageUnavailable
-from ..proofs.key_names import names_of
-from ..proofs.left_out_images import spread
+from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader
+from facechain.media.dataset import card
+from facechain.media.dataset.built_in_models import VARIETIES
+from facechain.media.dataset.croissant import Published, croissant_for_page
+from facechain.media.dataset.fetched_texts import column_meanings, image_file_name
+from facechain.media.dataset.link import BatchLink
+from facechain.media.dataset.people import portrait_columns
+from facechain.media.dataset.published_labels import RecordedFile
+from facechain.media.dataset.table import CLUSTER, encode_row
+from facechain.media.dataset.table_summary import summarize_table
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.handlers.batch_contents import HEAD_BYTES, Refusal, hides_card
+from facechain.node.api.handlers.batch_downloads import why_no_download, zip_name
+from facechain.node.api.handlers.server_config_and_context import ApiContext
+from facechain.node.api.views.batch_parts import linked_parts
+from facechain.node.api.views.batch_summary import StoredFiles
+from facechain.node.image_store.label_status import is_any_withdrawn
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.proofs.key_names import names_of
+from facechain.node.proofs.left_out_images import spread
+
 from .authors_folder import folder_view
 from .label_summaries import LabelColumn, LabelSummaries
 

@@ -10,22 +10,22 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import BatchHeader, Statement
 from facechain.media.built_in_generators import (
     is_provable,
 )
+from facechain.media.errors import ConfigError
+from facechain.media.portraits.labels import person_attributes, portrait_request
+from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
+from facechain.media.portraits.recipe import PortraitRecipe
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.views.image_registrations import stage_summary
+from facechain.node.proofs.revocation_status import RevocationReader
+from facechain.node.sized_cache import SizedCache
 
-from ...consensus.audit.model_terms import DECLARED_ORIGIN
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.payloads import ImageBatch
-from ...consensus.statement import BatchHeader, Statement
-from ...media.errors import ConfigError
-from ...media.portraits.labels import person_attributes, portrait_request
-from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES, PortraitOptions
-from ...media.portraits.recipe import PortraitRecipe
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.views.image_registrations import stage_summary
-from ..proofs.revocation_status import RevocationReader
-from ..sized_cache import SizedCache
 from .label_summaries import LabelSummaries
 
 if TYPE_CHECKING:

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.statement import BatchHeader
-from ...media.dataset.attachments import AttachmentKind
-from ...media.dataset.model_privacy import own_reports, privacy_rows
-from ...media.dataset.published_model import PublishedModel
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ImageFileStore
-from ..api.views.served_folder import is_served
-from ..image_store.attachment_status import AttachingBatch
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.statement import BatchHeader
+from facechain.media.dataset.attachments import AttachmentKind
+from facechain.media.dataset.model_privacy import own_reports, privacy_rows
+from facechain.media.dataset.published_model import PublishedModel
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.views.served_folder import is_served
+from facechain.node.image_store.attachment_status import AttachingBatch
 
 
 def generator_view(

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from ...consensus.audit.batch_evidence import (
+from facechain.consensus.audit.batch_evidence import (
     MAGIC,
     VERSION,
     BatchEvidence,
@@ -18,21 +18,22 @@ from ...consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from ...consensus.audit.batch_image_status import status_in_batch
-from ...consensus.audit.combine_registrations import Result, result_of
-from ...consensus.audit.judgement import TrustAnchors, judgement_of
-from ...consensus.audit.revocation import Reason, reasons_of
-from ...consensus.base.errors import DecodeError, ProofError
-from ...consensus.params import Genesis
-from ...media.portraits.recipe import names_portraits
-from ...media.verdict.record_match import is_file_of
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.lanes import Lane, in_lane
-from ..api.handlers.server_config_and_context import ApiContext
-from ..api.views.batch_parts import batch_title
-from ..api.views.revocation_status import reasons_view
-from ..index.chain_index import RecordPlace
-from ..proofs.revocation_status import RevocationReader
+from facechain.consensus.audit.batch_image_status import status_in_batch
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.judgement import TrustAnchors, judgement_of
+from facechain.consensus.audit.revocation import Reason, reasons_of
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.params import Genesis
+from facechain.media.portraits.recipe import names_portraits
+from facechain.media.verdict.record_match import is_file_of
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.handlers.server_config_and_context import ApiContext
+from facechain.node.api.views.batch_parts import batch_title
+from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.proofs.revocation_status import RevocationReader
+
 from .audit_result import Upload
 
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
-from ...consensus.block import EMPTY_BODY, SealedHeader
-from ...consensus.enums_and_permissions import Kind
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.views.blocks import block_summary
+from facechain.consensus.block import EMPTY_BODY, SealedHeader
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.views.blocks import block_summary
 
 ROWS: Final = 12
 BLOCKS_LOOKED_AT_MAX: Final = 1_000

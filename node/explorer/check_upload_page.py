@@ -14,13 +14,14 @@ from typing import Any
 
 from aiohttp import web
 
-from ...consensus.audit.batch_evidence import is_batch_proof
-from ...consensus.audit.combine_registrations import Result
-from ...media.verdict.results import Detection
-from ...media.verdict.signed_result import looks_like_result
-from ..api.base.error_responses import ApiProblem
-from ..api.handlers.detection import Upload, check_upload, signed_result
-from ..api.handlers.server_config_and_context import ApiContext, context_of
+from facechain.consensus.audit.batch_evidence import is_batch_proof
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.media.verdict.results import Detection
+from facechain.media.verdict.signed_result import looks_like_result
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.handlers.detection import Upload, check_upload, signed_result
+from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
+
 from .audit_result import audit_view, data_url
 from .batch_proof_check import check_batch_proof
 from .image_grid import is_held

@@ -11,27 +11,28 @@ from urllib.parse import urlencode
 
 import numpy as np
 
-from ...consensus.audit import declared_image_kind as kinds
-from ...consensus.audit.batch_versions import version_number
-from ...consensus.image_records import NO_CLUSTER
-from ...consensus.statement import BatchHeader
-from ...consensus.withhold_or_erase_requests import Publication
-from ...media.portraits.labels import portrait_request
-from ...media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
-from ...media.portraits.recipe import PortraitRecipe
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.error_responses import bad_request
-from ..api.base.image_file_storage import ImageFileStore
-from ..api.base.limits import FACES_PER_PAGE
-from ..api.base.parameters import read_uint
-from ..api.views.batch_parts import batch_title, link_id, linked_parts, stage_details
-from ..api.views.batch_summary import SummaryReader
-from ..api.views.batch_versions import versions_view
-from ..api.views.data_sets import DataSetReader, common_size
-from ..api.views.image_registrations import stage_summary
-from ..index.block_index import IndexIncomplete
-from ..index.chain_index import Place
-from ..proofs.batch_cache import CachedBatch
+from facechain.consensus.audit import declared_image_kind as kinds
+from facechain.consensus.audit.batch_versions import version_number
+from facechain.consensus.image_records import NO_CLUSTER
+from facechain.consensus.statement import BatchHeader
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.portraits.labels import portrait_request
+from facechain.media.portraits.options import ATTRIBUTES, PERSON_ATTRIBUTES
+from facechain.media.portraits.recipe import PortraitRecipe
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import bad_request
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.limits import FACES_PER_PAGE
+from facechain.node.api.base.parameters import read_uint
+from facechain.node.api.views.batch_parts import batch_title, link_id, linked_parts, stage_details
+from facechain.node.api.views.batch_summary import SummaryReader
+from facechain.node.api.views.batch_versions import versions_view
+from facechain.node.api.views.data_sets import DataSetReader, common_size
+from facechain.node.api.views.image_registrations import stage_summary
+from facechain.node.index.block_index import IndexIncomplete
+from facechain.node.index.chain_index import Place
+from facechain.node.proofs.batch_cache import CachedBatch
+
 from .batch_labels import CLUSTER, PERSON, Column, LabelCache, PartLabels
 from .batch_model import generator_view
 from .image_grid import Page, add_revocation_status, face_view

@@ -11,25 +11,26 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.combine_registrations import result_of
-from ...consensus.enums_and_permissions import Role, StageType
-from ...consensus.image_records import NO_CLUSTER, RECORD_BYTES
-from ...consensus.payloads import Stage
-from ...media.dataset.built_in_models import facts_of
-from ...media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ImageFileStore
-from ..api.views.accounts import role_entries
-from ..api.views.batch_parts import batch_title
-from ..api.views.data_sets import DataSetQuery, data_sets_view
-from ..api.views.image_registrations import stage_summary
-from ..api.views.revocation_status import reasons_view
-from ..api.views.statements import stage_view
-from ..index.catalogue import Catalogue, CatalogueEntry
-from ..index.chain_index import Place
-from ..proofs.batch_cache import CachedBatch
-from ..proofs.related_statements import RelatedStatements
-from ..store.schema import Table
+from facechain.consensus.audit.combine_registrations import result_of
+from facechain.consensus.enums_and_permissions import Role, StageType
+from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES
+from facechain.consensus.payloads import Stage
+from facechain.media.dataset.built_in_models import facts_of
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES as LOOK_BYTES
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.views.accounts import role_entries
+from facechain.node.api.views.batch_parts import batch_title
+from facechain.node.api.views.data_sets import DataSetQuery, data_sets_view
+from facechain.node.api.views.image_registrations import stage_summary
+from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.api.views.statements import stage_view
+from facechain.node.index.catalogue import Catalogue, CatalogueEntry
+from facechain.node.index.chain_index import Place
+from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.related_statements import RelatedStatements
+from facechain.node.store.schema import Table
+
 from .image_grid import face_view, verified_indexes
 from .revocation_status import ImageStatuses
 

@@ -8,16 +8,17 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.enums_and_permissions import Kind, StageType
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.error_responses import STATEMENT_NOT_FOUND, not_found
-from ..api.base.limits import FACES_PER_PAGE
-from ..api.base.parameters import optional_uint, path_hash, query_uint, read_hash, read_uint
-from ..api.handlers.data_set_handlers import search_words
-from ..api.handlers.server_config_and_context import ApiContext, context_of
-from ..api.views.data_sets import DataSetQuery
-from ..index.catalogue import Catalogue, CatalogueEntry
-from ..proofs.key_names import names_of
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
+from facechain.node.api.base.limits import FACES_PER_PAGE
+from facechain.node.api.base.parameters import optional_uint, path_hash, query_uint, read_hash, read_uint
+from facechain.node.api.handlers.data_set_handlers import search_words
+from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
+from facechain.node.api.views.data_sets import DataSetQuery
+from facechain.node.index.catalogue import Catalogue, CatalogueEntry
+from facechain.node.proofs.key_names import names_of
+
 from .gallery_data import Gallery, clusters_of, producers_view
 from .image_grid import Page as FacePage
 from .image_grid import add_revocation_status, face_view

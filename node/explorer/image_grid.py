@@ -6,13 +6,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.image_records import NO_CLUSTER, Record
-from ...consensus.payloads import ImageBatch
-from ...consensus.statement import BatchHeader, Statement
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.image_file_storage import ImageFileStore
-from ..proofs.batch_cache import CachedBatch
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import BatchHeader, Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.proofs.batch_cache import CachedBatch
+
 from .revocation_status import ImageStatuses
 
 

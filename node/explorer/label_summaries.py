@@ -9,12 +9,12 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Final
 
-from ...media.dataset.people import PERSON, PERSON_ID
-from ...media.dataset.published_labels import PublishedLabels, RecordedFile
-from ...media.dataset.table import encode_rows
-from ...media.dataset.table_summary import summarize_table
-from ...media.errors import FileRejected
-from ..bounded_dict import put_bounded
+from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.table import encode_rows
+from facechain.media.dataset.table_summary import summarize_table
+from facechain.media.errors import FileRejected
+from facechain.node.bounded_dict import put_bounded
 
 SUMMARIES_KEPT: Final = 64
 VALUES_SHOWN_MAX: Final = 12

@@ -6,13 +6,13 @@ from itertools import islice, pairwise
 from statistics import median
 from typing import Any, Final
 
-from ...consensus.enums_and_permissions import StageType
-from ...consensus.proof_of_work import block_work
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.node_interface import NodePort
-from ..index.catalogue import Catalogue
-from ..store.record_runs.update_and_lookup import checked_live_runs
-from ..store.schema import Table
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.proof_of_work import block_work
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.node_interface import NodePort
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.store.record_runs.update_and_lookup import checked_live_runs
+from facechain.node.store.schema import Table
 
 BLOCKS_CHARTED: Final = 60
 WAITING_LISTED: Final = 5

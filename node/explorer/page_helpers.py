@@ -12,15 +12,16 @@ from urllib.parse import quote
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from ...media.system.command_lines import quote_url
-from ..api.base.error_responses import ApiProblem, bad_request
-from ..api.base.parameters import receiving_body
-from ..api.handlers.data_set_handlers import link_to, public_address
-from ..api.handlers.server_config_and_context import context_of
-from ..api.views.node_status import live_status
-from ..proofs.key_names import names_of
-from ..settings.value_types import PEER_PORT, Endpoint
-from ..wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.media.system.command_lines import quote_url
+from facechain.node.api.base.error_responses import ApiProblem, bad_request
+from facechain.node.api.base.parameters import receiving_body
+from facechain.node.api.handlers.data_set_handlers import link_to, public_address
+from facechain.node.api.handlers.server_config_and_context import context_of
+from facechain.node.api.views.node_status import live_status
+from facechain.node.proofs.key_names import names_of
+from facechain.node.settings.value_types import PEER_PORT, Endpoint
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+
 from .rendering import render
 
 Page = Callable[[web.Request], Awaitable[web.StreamResponse]]

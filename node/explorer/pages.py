@@ -11,24 +11,25 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.audit.combine_registrations import Result
-from ..api.base.chain_snapshot import ChainSnapshot, TipCache
-from ..api.base.error_responses import not_found
-from ..api.base.image_not_found_response import judge_missing, search_of
-from ..api.base.limits import FACES_PER_PAGE
-from ..api.base.parameters import path_hash, query_uint, read_uint
-from ..api.handlers.data_set_handlers import search_words
-from ..api.handlers.read_handlers import read_block_name
-from ..api.handlers.server_config_and_context import CONTEXT, context_of
-from ..api.views.accounts import account_view, proposals_view, roles_view
-from ..api.views.blocks import block_view, find_block
-from ..api.views.data_sets import featured_view
-from ..api.views.equivocations import counts_view, equivocations_view, key_view
-from ..api.views.image_registrations import image_view
-from ..api.views.node_status import peer_view, stored_status
-from ..api.views.provenance import provenance_view
-from ..api.views.revocation_status import revocation_status_view
-from ..settings.genesis_file import params_to_json
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
+from facechain.node.api.base.error_responses import not_found
+from facechain.node.api.base.image_not_found_response import judge_missing, search_of
+from facechain.node.api.base.limits import FACES_PER_PAGE
+from facechain.node.api.base.parameters import path_hash, query_uint, read_uint
+from facechain.node.api.handlers.data_set_handlers import search_words
+from facechain.node.api.handlers.read_handlers import read_block_name
+from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
+from facechain.node.api.views.accounts import account_view, proposals_view, roles_view
+from facechain.node.api.views.blocks import block_view, find_block
+from facechain.node.api.views.data_sets import featured_view
+from facechain.node.api.views.equivocations import counts_view, equivocations_view, key_view
+from facechain.node.api.views.image_registrations import image_view
+from facechain.node.api.views.node_status import peer_view, stored_status
+from facechain.node.api.views.provenance import provenance_view
+from facechain.node.api.views.revocation_status import revocation_status_view
+from facechain.node.settings.genesis_file import params_to_json
+
 from . import detect_page, gallery_pages
 from .batch_labels import LabelCache
 from .block_list import BlockList

@@ -12,17 +12,18 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.withhold_or_erase_requests import FileState
-from ...media.pixels.further_data import find_further_data
-from ...media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-from ...media.portraits.recipe import CannotRegenerate
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.error_responses import ApiProblem
-from ..api.base.shared_tasks import SharedTasks
-from ..api.handlers.server_config_and_context import ApiContext, context_of
-from ..bounded_dict import put_bounded
-from ..image_store.regenerated_portraits import Portrait, PortraitRecipes
-from ..image_store.s3_bucket import StorageUnavailable
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.pixels.further_data import find_further_data
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+from facechain.media.portraits.recipe import CannotRegenerate
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.base.shared_tasks import SharedTasks
+from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.image_store.regenerated_portraits import Portrait, PortraitRecipes
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+
 from .thumbnails import THUMBNAILS
 
 WAIT_SECONDS: Final = 2.0

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from ...consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
-from ...consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
-from ...consensus.audit.evidence_verification import Subject
-from ...consensus.audit.judgement import TrustAnchors, judge
-from ...consensus.audit.proof_file_format import MAGIC, Evidence
-from ...consensus.base.errors import DecodeError
-from ...consensus.image_records import Record
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.views.revocation_status import reasons_view
+from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
+from facechain.consensus.audit.batch_evidence import MAGIC as BATCH_MAGIC
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import TrustAnchors, judge
+from facechain.consensus.audit.proof_file_format import MAGIC, Evidence
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.image_records import Record
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.views.revocation_status import reasons_view
+
 from .audit_result import Upload
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC, BATCH_MAGIC)

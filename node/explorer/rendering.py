@@ -13,14 +13,19 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.audit.anonymization_review_claims import describe_review
-from ...consensus.audit.model_terms import image_terms, model_terms
-from ...consensus.audit.privacy_claims import compared_with
-from ...media.dataset.download_size import rounded_size
-from ...media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
-from ...media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
-from ..api.base.hidden_text import HIDDEN_NAME
-from ..api.views.revocation_status import claims_composite, claims_covered_faces, claims_replaced_faces
+from facechain.consensus.audit.anonymization_review_claims import describe_review
+from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.audit.privacy_claims import compared_with
+from facechain.media.dataset.download_size import rounded_size
+from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
+from facechain.media.verdict.sentence_formatting import on_date, sentence, short, short_hashes
+from facechain.node.api.base.hidden_text import HIDDEN_NAME
+from facechain.node.api.views.revocation_status import (
+    claims_composite,
+    claims_covered_faces,
+    claims_replaced_faces,
+)
+
 from .batch_labels import generation_details
 from .glossary import TERMS
 

@@ -6,11 +6,11 @@ the same status as its batch, so the batch is checked only once.
 
 from __future__ import annotations
 
-from ...consensus.audit.combine_registrations import Result, result_of
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..index.chain_index import RecordPlace
-from ..proofs.batch_cache import CachedBatch
-from ..proofs.revocation_status import RevocationReader
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.revocation_status import RevocationReader
 
 
 class ImageStatuses:

@@ -8,17 +8,17 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.handlers.server_config_and_context import ApiContext
-from ..api.views.accounts import role_entries
-from ..api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
-from ..index.batch_groups import PREFIX_DIGITS_MIN
-from ..index.catalogue import Catalogue
-from ..index.search_text import search_form
-from ..index.stage_index import shown_label
-from ..proofs.key_names import names_of
-from ..store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
-from ..store.schema import Table
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.handlers.server_config_and_context import ApiContext
+from facechain.node.api.views.accounts import role_entries
+from facechain.node.api.views.data_sets import DataSetQuery, batch_ids, find_data_sets
+from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.search_text import search_form
+from facechain.node.index.stage_index import shown_label
+from facechain.node.proofs.key_names import names_of
+from facechain.node.store.record_runs.update_and_lookup import checked_live_runs, pixel_hashes_from
+from facechain.node.store.schema import Table
 
 FOUND_MAX: Final = 20
 DIGITS: Final = 64

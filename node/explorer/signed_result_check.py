@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...media.marks.certificates import name_of
-from ...media.verdict.signed_result import FILE_BYTES_MAX, MEANING, InvalidResultError, verify_result
+from facechain.media.marks.certificates import name_of
+from facechain.media.verdict.signed_result import FILE_BYTES_MAX, MEANING, InvalidResultError, verify_result
 
 if TYPE_CHECKING:
-    from ..api.handlers.server_config_and_context import ApiContext
+    from facechain.node.api.handlers.server_config_and_context import ApiContext
 
 
 def check_signed_result(context: ApiContext, data: bytes, file_hash: bytes | None) -> dict[str, Any]:

@@ -6,23 +6,24 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.audit.combine_registrations import Result, result_of
-from ...consensus.audit.revocation import Reason
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Stage
-from ...consensus.statement import BatchHeader
-from ...consensus.withhold_or_erase_requests import Publication
-from ...media.dataset.title import title_in
-from ..api.base.chain_snapshot import ChainSnapshot
-from ..api.base.error_responses import not_found
-from ..api.base.limits import FACES_PER_PAGE
-from ..api.base.parameters import path_hash, query_uint
-from ..api.handlers.batch_downloads import REFUSAL_PARAMETER, why_no_download
-from ..api.handlers.data_set_handlers import link_to
-from ..api.handlers.server_config_and_context import ApiContext, context_of
-from ..api.views.batch_parts import batch_title, group_parts, link_id
-from ..api.views.revocation_status import reasons_view
-from ..api.views.statements import MempoolStatus, payload_view, statement_view
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.revocation import Reason
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.title import title_in
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import not_found
+from facechain.node.api.base.limits import FACES_PER_PAGE
+from facechain.node.api.base.parameters import path_hash, query_uint
+from facechain.node.api.handlers.batch_downloads import REFUSAL_PARAMETER, why_no_download
+from facechain.node.api.handlers.data_set_handlers import link_to
+from facechain.node.api.handlers.server_config_and_context import ApiContext, context_of
+from facechain.node.api.views.batch_parts import batch_title, group_parts, link_id
+from facechain.node.api.views.revocation_status import reasons_view
+from facechain.node.api.views.statements import MempoolStatus, payload_view, statement_view
+
 from .batch_card import card_view
 from .batch_labels import LabelCache
 from .image_grid import face_page

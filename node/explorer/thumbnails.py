@@ -14,16 +14,16 @@ from typing import Final
 from aiohttp import web
 from PIL import Image
 
-from ...media.pixels.pixel_hashing import Pixels, decode_as_displayed
-from ...media.pixels.png_encoding import encode_png
-from ...media.pixels.scaling import reduced
-from ..api.base.error_responses import ApiProblem, not_found
-from ..api.base.image_file_storage import ImageFileStore
-from ..api.base.parameters import path_hash
-from ..api.base.upload_decoding_queue import UploadDecoder
-from ..api.handlers.server_config_and_context import CONTEXT, context_of
-from ..image_store.regenerated_portraits import Portrait, RegeneratedPortraits
-from ..wire.session_rules import TokenBucket
+from facechain.media.pixels.pixel_hashing import Pixels, decode_as_displayed
+from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.pixels.scaling import reduced
+from facechain.node.api.base.error_responses import ApiProblem, not_found
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.parameters import path_hash
+from facechain.node.api.base.upload_decoding_queue import UploadDecoder
+from facechain.node.api.handlers.server_config_and_context import CONTEXT, context_of
+from facechain.node.image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+from facechain.node.wire.session_rules import TokenBucket
 
 SIDE_PIXELS: Final = 256
 """Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""

@@ -22,12 +22,13 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from ...media.dataset.attachments import PIECE_BYTES, RecordedFile, pieces_of
-from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ...media.files.file_sources import HEAD_BYTES
-from ...media.files.synced import make_folders, sync_files
-from ...media.files.temporary import remove_abandoned
-from ...media.formats.identification import format_of
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, pieces_of
+from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.media.files.synced import make_folders, sync_files
+from facechain.media.files.temporary import remove_abandoned
+from facechain.media.formats.identification import format_of
+
 from .hashed_files import FILE_MODE, FOLDER_MODE, read_checked
 from .upload_list import UploadList
 

@@ -11,13 +11,19 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
-from ...consensus.payloads import Stage
-from ...consensus.statement import BatchHeader, Statement
-from ...consensus.withhold_or_erase_requests import Erasure, FileState, Publication
-from ...media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
-from ..index.chain_index import ChainReader
-from ..proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
-from ..proofs.key_successors import with_successors
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader, Statement
+from facechain.consensus.withhold_or_erase_requests import Erasure, FileState, Publication
+from facechain.media.dataset.attachments import (
+    ATTACHMENTS_RECORD,
+    AttachmentKind,
+    RecordedFile,
+    recorded_files,
+)
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
+from facechain.node.proofs.key_successors import with_successors
+
 from .attached_files import AttachedFiles
 from .label_status import is_any_withdrawn, why_not_kept
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ...consensus.block import Body
-from ...consensus.payloads import ImageBatch
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ..index.chain_index import ChainReader
-from ..proofs.related_statements import RelatedStatements
+from facechain.consensus.block import Body
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.related_statements import RelatedStatements
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

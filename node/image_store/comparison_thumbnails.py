@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from ...media.matching.comparison import Comparison
-from ...media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX, compare_with_reference
-from ...media.pixels.pixel_hashing import Pixels
+from facechain.media.matching.comparison import Comparison
+from facechain.media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX, compare_with_reference
+from facechain.media.pixels.pixel_hashing import Pixels
+
 from .fetched_cache import FetchedImages
 
 

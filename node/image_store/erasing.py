@@ -14,13 +14,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from ...consensus.enums_and_permissions import Role
-from ...consensus.state import StateView
-from ...consensus.withhold_or_erase_requests import Erasure, FileState
-from ..chain.chain_writer import ChainRunner
-from ..index.batch_groups import GroupIndex
-from ..index.chain_index import ChainReader
-from ..proofs.file_serving_status import FileStates
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.state import StateView
+from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.index.batch_groups import GroupIndex
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.file_serving_status import FileStates
+
 from .attachment_status import DueDeletion, deletes_image
 from .block_images import batch_files
 from .combined_store import ImageFolders

@@ -16,8 +16,9 @@ from pathlib import Path
 from threading import Lock
 from typing import Final
 
-from ...media.files.short_files import is_short
-from ..wire.limits import MAX_FILE_BYTES
+from facechain.media.files.short_files import is_short
+from facechain.node.wire.limits import MAX_FILE_BYTES
+
 from .hashed_files import HashedFiles
 
 FREE_DISK_BYTES: Final = 2**30

@@ -15,23 +15,24 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from heapq import nlargest
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Block
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Retract
-from ...consensus.statement import Statement
-from ...media.pixels.frames import check_image
-from ..chain.chain_writer import ChainRunner
-from ..chain.tip_change_types import ChainUpdate
-from ..index.lazy_block import blocks_in_memory
-from ..keys.image_encryption import is_encrypted_image
-from ..mempool import Drop
-from ..store.errors import StoreError
-from ..sync.actions import Action, PeerId
-from ..sync.image_fetch import FileDelivery, FileFetch, WantedFiles
-from ..sync.image_fetch_schedule import PENDING_RETRIES_MAX, ImageFetchSchedule
-from ..sync.request_timeouts import ReplyClock
-from ..wire.messages import Files, HeldFiles
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import Block
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Retract
+from facechain.consensus.statement import Statement
+from facechain.media.pixels.frames import check_image
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.keys.image_encryption import is_encrypted_image
+from facechain.node.mempool import Drop
+from facechain.node.store.errors import StoreError
+from facechain.node.sync.actions import Action, PeerId
+from facechain.node.sync.image_fetch import FileDelivery, FileFetch, WantedFiles
+from facechain.node.sync.image_fetch_schedule import PENDING_RETRIES_MAX, ImageFetchSchedule
+from facechain.node.sync.request_timeouts import ReplyClock
+from facechain.node.wire.messages import Files, HeldFiles
+
 from .combined_store import ImageFolders
 from .find_missing_images import MissingImages
 from .on_demand import FetchBusy, OnDemandFetcher

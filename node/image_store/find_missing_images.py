@@ -11,18 +11,19 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from ...consensus.block import Block
-from ...consensus.payloads import Retract, RoleApproval, RoleProposal
-from ...consensus.reinstatement import split_targets
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.withhold_or_erase_requests import FileState, Publication
-from ..chain.active_chain import ChainState
-from ..index.chain_index import ChainReader, Place
-from ..proofs.file_serving_status import FileStates
-from ..store.schema import Table, height_key
-from ..sync.image_fetch import WantedFiles
-from ..wire.limits import MAX_FILES_LISTED
+from facechain.consensus.block import Block
+from facechain.consensus.payloads import Retract, RoleApproval, RoleProposal
+from facechain.consensus.reinstatement import split_targets
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.store.schema import Table, height_key
+from facechain.node.sync.image_fetch import WantedFiles
+from facechain.node.wire.limits import MAX_FILES_LISTED
+
 from .block_images import BlockImages, batch_files, block_files, images_at
 from .combined_store import ImageFolders
 from .portrait_searches import PortraitSearches

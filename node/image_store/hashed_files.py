@@ -18,9 +18,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import HASH_BYTES, sha256
-from ...media.files.atomic_write import Durability, sync_folder, write_file
-from ...media.files.synced import make_folders, sync_files
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.media.files.atomic_write import Durability, sync_folder, write_file
+from facechain.media.files.synced import make_folders, sync_files
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666

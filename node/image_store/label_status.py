@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from ...consensus.audit.batch_groups import choose_parts
-from ...consensus.state import StateView
-from ...consensus.withhold_or_erase_requests import FileState
-from ..index.batch_groups import GroupIndex
-from ..index.chain_index import ChainReader
-from ..proofs.file_serving_status import CLAIMS_MAX, FileStates
+from facechain.consensus.audit.batch_groups import choose_parts
+from facechain.consensus.state import StateView
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.index.batch_groups import GroupIndex
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.file_serving_status import CLAIMS_MAX, FileStates
+
 from .block_images import batch_files
 
 

@@ -13,13 +13,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from ...media.dataset.attachments import AttachmentKind
-from ...media.dataset.given_up import given_up_marker
-from ..chain.active_chain import ChainState
-from ..index.batch_groups import GroupIndex
-from ..index.chain_index import ChainReader
-from ..keys.keystore import Keystore, KeystoreError
-from ..proofs.file_serving_status import FileStates
+from facechain.media.dataset.attachments import AttachmentKind
+from facechain.media.dataset.given_up import given_up_marker
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.batch_groups import GroupIndex
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.keys.keystore import Keystore, KeystoreError
+from facechain.node.proofs.file_serving_status import FileStates
+
 from .attachment_status import AttachingBatch
 from .combined_store import ImageFolders
 from .label_status import is_any_withdrawn, parts_of

@@ -15,13 +15,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ..bounded_dict import put_bounded
-from ..store.errors import StoreError
-from ..sync.byte_rate_limit import ByteAllowance
-from ..sync.image_fetch import WantedFiles
-from ..wire.limits import FILE_BURST_BYTES, FILE_BYTES_PER_SECOND
-from ..wire.session_rules import TokenBucket
+from facechain.consensus.base.errors import ConsensusError
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.store.errors import StoreError
+from facechain.node.sync.byte_rate_limit import ByteAllowance
+from facechain.node.sync.image_fetch import WantedFiles
+from facechain.node.wire.limits import FILE_BURST_BYTES, FILE_BYTES_PER_SECOND
+from facechain.node.wire.session_rules import TokenBucket
+
 from .combined_store import ImageFolders
 from .find_missing_images import MissingImages
 

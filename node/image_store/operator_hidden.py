@@ -13,7 +13,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from ...media.files.synced import make_folders, sync_files
+from facechain.media.files.synced import make_folders, sync_files
 
 FOLDER_MODE: Final = 0o700
 _NAME: Final = re.compile(r"[0-9a-f]{64}")

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from ..chain.chain_writer import ChainRunner
-from ..sync.actions import Action, PeerId, Send
-from ..sync.request_timeouts import ReplyClock
-from ..wire.messages import BY_TYPE, Files, GetFiles, GetHeldFiles, HeldFiles
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.sync.actions import Action, PeerId, Send
+from facechain.node.sync.request_timeouts import ReplyClock
+from facechain.node.wire.messages import BY_TYPE, Files, GetFiles, GetHeldFiles, HeldFiles
+
 from .combined_store import ImageFolders
 from .erasing import Eraser
 from .fetching import ImageFetcher

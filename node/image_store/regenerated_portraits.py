@@ -17,19 +17,20 @@ from functools import partial
 from threading import Lock
 from typing import Final
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.image_records import Record
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ...consensus.withhold_or_erase_requests import FileState
-from ...media.pixels.pixel_hashing import Pixels, pixel_hash
-from ...media.portraits.recipe import CannotRegenerate, PortraitRecipe, published_recipe
-from ..bounded_dict import put_bounded
-from ..chain.active_chain import ChainState
-from ..index.chain_index import ChainReader, Place, RecordPlace
-from ..proofs.batch_cache import BatchCache, CachedBatch
-from ..proofs.file_serving_status import BATCHES_KEPT, CLAIMS_MAX, FileStates
-from ..proofs.revocation_status import RevocationReader
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.image_records import Record
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.pixels.pixel_hashing import Pixels, pixel_hash
+from facechain.media.portraits.recipe import CannotRegenerate, PortraitRecipe, published_recipe
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
+from facechain.node.proofs.batch_cache import BatchCache, CachedBatch
+from facechain.node.proofs.file_serving_status import BATCHES_KEPT, CLAIMS_MAX, FileStates
+from facechain.node.proofs.revocation_status import RevocationReader
+
 from .operator_hidden import HiddenImages
 
 PORTRAITS_KEPT: Final = 512
@@ -104,7 +105,7 @@ class RegeneratedPortraits:
 
     def pixels(self, portrait: Portrait) -> Pixels | None:
         """Return a portrait's pixels, or None if its seed does not give the registered ones."""
-        from ...media.regeneration import render_portrait  # noqa: PLC0415 - loads NumPy
+        from facechain.media.regeneration import render_portrait  # noqa: PLC0415 - loads NumPy
 
         if (pixels := self.cached(portrait)) is not None:
             return pixels
@@ -168,7 +169,7 @@ class RegeneratedPortraits:
 
     def _load_generator(self) -> bool:
         """Load the generator when it is first needed, and return whether this installation can run it."""
-        from ...media.regeneration import load_portraits  # noqa: PLC0415 - loads NumPy
+        from facechain.media.regeneration import load_portraits  # noqa: PLC0415 - loads NumPy
 
         with self._loading:
             if self._has_generator is None:

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from ...media.files.s3_folders import NoSuchKeyError, S3Client, S3Path
+from facechain.media.files.s3_folders import NoSuchKeyError, S3Client, S3Path
 
 CLIENT_OPTIONS: Final = {"connect_timeout": 3, "read_timeout": 10, "retries": {"total_max_attempts": 2}}
 """Timeouts (in seconds) and retries for botocore, whose defaults take minutes to give up on a silent server."""

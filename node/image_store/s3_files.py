@@ -11,7 +11,8 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.hashing import sha256
+from facechain.consensus.base.hashing import sha256
+
 from .s3_bucket import S3Bucket, StorageUnavailable
 from .s3_index import HEAD_BYTES, BucketIndex, ObjectState
 

@@ -14,22 +14,23 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Block
-from ..keys.image_encryption import MAGIC, is_encrypted_image
-from ..store.errors import StoreError
-from ..sync.actions import PeerId
-from ..sync.byte_rate_limit import ByteAllowance
-from ..sync.image_fetch import set_bits
-from ..wire.limits import (
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import Block
+from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
+from facechain.node.store.errors import StoreError
+from facechain.node.sync.actions import PeerId
+from facechain.node.sync.byte_rate_limit import ByteAllowance
+from facechain.node.sync.image_fetch import set_bits
+from facechain.node.wire.limits import (
     FILE_BURST_BYTES,
     FILE_BYTES_PER_SECOND,
     MAX_FILE_BYTES,
     MAX_FILE_CHUNK_BYTES,
     MAX_FILES_LISTED,
 )
-from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
-from ..wire.reply_packing import cut_files
+from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from facechain.node.wire.reply_packing import cut_files
+
 from .block_images import block_files, private_files
 from .combined_store import ImageFolders
 

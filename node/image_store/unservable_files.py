@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from pathlib import Path
 
-from ...consensus.withhold_or_erase_requests import FileState
-from ..chain.active_chain import ChainState
-from ..keys.image_encryption import MAGIC, is_encrypted_image
-from ..proofs.file_serving_status import FileStates
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
+from facechain.node.proofs.file_serving_status import FileStates
+
 from .combined_store import ImageFolders
 from .operator_hidden import HiddenImages
 

@@ -18,10 +18,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from ..chain.chain_writer import ChainRunner
-from ..chain.tip_change_types import ChainUpdate
-from ..index.lazy_block import blocks_in_memory
-from ..mempool import Drop
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.mempool import Drop
+
 from .combined_store import ImageFolders
 from .fetching import ImageFetcher
 from .find_missing_images import MissingImages

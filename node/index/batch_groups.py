@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import ClassVar, Final
 
-from ...consensus.audit.batch_groups import GroupMember, choose_parts
-from ...consensus.audit.batch_versions import predecessor_in, version_key
-from ...consensus.base.hashing import HASH_BYTES
+from facechain.consensus.audit.batch_groups import GroupMember, choose_parts
+from facechain.consensus.audit.batch_versions import predecessor_in, version_key
+from facechain.consensus.base.hashing import HASH_BYTES
+
 from .block_index import BlockIndex, IndexedStatement
 from .chain_index import ChainReader
 

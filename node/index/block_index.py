@@ -23,11 +23,12 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, ClassVar, Final, Protocol
 
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.image_records import Records
-from ...consensus.payloads import ImageBatch, Stage
-from ...consensus.statement import StatementHeader
-from ..store.errors import StoreError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import ImageBatch, Stage
+from facechain.consensus.statement import StatementHeader
+from facechain.node.store.errors import StoreError
+
 from .chain_index import ChainReader, Place
 
 FORMAT: Final = 3

@@ -9,13 +9,14 @@ from collections.abc import Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.kv import Delta
-from ...consensus.block import Block, SealedHeader
-from ...consensus.state_transition import CheckedStatement
-from ..store.interface import Reader, Writer
-from ..store.meta_keys import REFUSED_PREFIX
-from ..store.schema import Table, height_key
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.kv import Delta
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.node.store.interface import Reader, Writer
+from facechain.node.store.meta_keys import REFUSED_PREFIX
+from facechain.node.store.schema import Table, height_key
+
 from .chain_index import (
     HEADER_FLAG_BODY,
     HEADER_FLAG_INVALID,

@@ -16,15 +16,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final, Protocol, cast
 
-from ...consensus.audit.batch_groups import choose_parts
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import Kind, StageType
-from ...consensus.image_records import Records
-from ...consensus.payloads import Stage
-from ...consensus.statement import BatchHeader, StatementHeader
-from ...consensus.withhold_or_erase_requests import is_unpublished
-from ...media.dataset.title import title_in
-from ..bounded_dict import put_bounded
+from facechain.consensus.audit.batch_groups import choose_parts
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader, StatementHeader
+from facechain.consensus.withhold_or_erase_requests import is_unpublished
+from facechain.media.dataset.title import title_in
+from facechain.node.bounded_dict import put_bounded
+
 from .batch_groups import PREFIX_DIGITS_MIN, GroupIndex, id_range
 from .block_index import HasChain, IndexedStatement, IndexIncomplete, place_at
 from .chain_index import ChainReader

@@ -14,18 +14,25 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.block import Body, SealedHeader
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.image_records import Records
-from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
-from ...consensus.state_transition import CheckedStatement
-from ...consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
-from ..store.interface import Reader, Writer
-from ..store.record_runs.bloom_filters import RunFilters
-from ..store.record_runs.row_layout import PlacedRecords, plain_rows
-from ..store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, add_block, find, remove_block
-from ..store.schema import Table, height_key, prefix_stop
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.block import Body, SealedHeader
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
+from facechain.node.store.interface import Reader, Writer
+from facechain.node.store.record_runs.bloom_filters import RunFilters
+from facechain.node.store.record_runs.row_layout import PlacedRecords, plain_rows
+from facechain.node.store.record_runs.update_and_lookup import (
+    LOGICAL_NAMES,
+    RUN_TABLES,
+    add_block,
+    find,
+    remove_block,
+)
+from facechain.node.store.schema import Table, height_key, prefix_stop
+
 from .erasure_requests import ErasureIndex, SignedErasure
 from .errors import RowDamaged, StoreDamaged
 from .pruned_body import IndexRow, PrunedBody

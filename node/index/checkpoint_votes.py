@@ -11,12 +11,13 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from itertools import count
 
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Checkpoint, RoleProposal
-from ...consensus.state import ENDORSEMENTS_PREFIX, ProposalEntry, endorsement_key, proposal_key
-from ...consensus.statement import Statement
-from ..store.schema import Table, prefix_stop
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Checkpoint, RoleProposal
+from facechain.consensus.state import ENDORSEMENTS_PREFIX, ProposalEntry, endorsement_key, proposal_key
+from facechain.consensus.statement import Statement
+from facechain.node.store.schema import Table, prefix_stop
+
 from .chain_index import ChainReader
 
 Endorsed = tuple[int, bytes, frozenset[bytes]]

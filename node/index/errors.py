@@ -5,8 +5,8 @@ A missing row must raise instead of giving an empty result, or an audit could ov
 
 from __future__ import annotations
 
-from ...consensus.base.exit_codes import ExitCode
-from ..store.errors import StoreError
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.node.store.errors import StoreError
 
 
 class StoreDamaged(StoreError):

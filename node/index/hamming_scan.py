@@ -13,7 +13,8 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from ...media.pixels.perceptual_hashing import HASH_BYTES
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES
+
 from .chain_index import Place, RecordPlace
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from ...consensus.block import Block, Body, SealedHeader
+from facechain.consensus.block import Block, Body, SealedHeader
 
 HELD_BODY_BYTES: Final = 32 * 2**20
 """Maximum number of bytes of bodies that one chain update keeps in memory. Further bodies are loaded on demand."""

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
-from ...media.pixels.perceptual_hashing import HASH_BYTES
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES
+
 from .chain_index import ChainReader, RecordPlace
 from .hamming_scan import HashMatch, HashQuery, find_near, match_order
 

@@ -13,7 +13,8 @@ from typing import Final, Self
 import numpy as np
 from numpy.typing import NDArray
 
-from ...media.pixels.perceptual_hashing import HASH_BYTES
+from facechain.media.pixels.perceptual_hashing import HASH_BYTES
+
 from .chain_index import ChainReader, RecordPlace
 from .hamming_scan import HashMatch, HashQuery, scan
 from .multi_index_hashing import Hashes, MultiIndex

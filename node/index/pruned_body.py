@@ -12,12 +12,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.encoding import as_array, as_bytes, as_list, as_uint, pack, unpack
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import sha256
-from ...consensus.block import Body, body_root
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.statement import Statement, StatementHeader
+from facechain.consensus.base.encoding import as_array, as_bytes, as_list, as_uint, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.block import Body, body_root
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.statement import Statement, StatementHeader
 
 PRUNED_ROWS_KEY: Final = b"pruned-rows"
 """The key under which the store keeps a checksum (`RowSum`) of the index entries for pruned images.

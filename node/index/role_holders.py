@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...consensus.enums_and_permissions import SEALING_ROLE, Role
-from ...consensus.state import RoleEntry, role_key
-from ..store.schema import Table, prefix_stop
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role
+from facechain.consensus.state import RoleEntry, role_key
+from facechain.node.store.schema import Table, prefix_stop
 
 if TYPE_CHECKING:
     from .chain_index import ChainReader

@@ -13,13 +13,14 @@ from dataclasses import dataclass
 from itertools import groupby, islice
 from typing import Any, ClassVar, Final
 
-from ...consensus.audit.extract_provenance import MEASUREMENTS
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.enums_and_permissions import Kind, StageType
-from ...consensus.payloads import Stage
-from ...consensus.state import StageEntry
-from ...media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
-from ..store.schema import Table
+from facechain.consensus.audit.extract_provenance import MEASUREMENTS
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.state import StageEntry
+from facechain.media.marks.generator_model import VERSION_DETAIL, model_label, name_in, version_in
+from facechain.node.store.schema import Table
+
 from .block_index import BlockIndex, HasChain, IndexedStatement, IndexIncomplete, place_at, position_of
 from .chain_index import ChainReader, MeasurementSeries
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from threading import Lock
 
-from ...consensus.chain import BlockTree
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.statement import Statement
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.statement import Statement
+
 from .chain_index import ChainReader
 
 

@@ -10,12 +10,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.chain import BlockTree
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Retract
-from ...consensus.statement import Statement
-from ...consensus.withhold_or_erase_requests import Erasure
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Retract
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import Erasure
+
 from .chain_index import ChainReader
 from .stale_statements import StaleStatements
 

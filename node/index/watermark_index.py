@@ -10,9 +10,10 @@ import struct
 from collections.abc import Iterator
 from typing import ClassVar, Final
 
-from ...consensus.image_records import RECORD_BYTES, Records
-from ...consensus.statement import ABSENT
-from ...media.watermark.registration_code import COMMITMENT_BYTES, split_code
+from facechain.consensus.image_records import RECORD_BYTES, Records
+from facechain.consensus.statement import ABSENT
+from facechain.media.watermark.registration_code import COMMITMENT_BYTES, split_code
+
 from .block_index import BlockIndex, IndexedStatement, place_at
 from .chain_index import ChainReader, Place
 

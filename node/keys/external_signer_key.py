@@ -15,9 +15,9 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from ...consensus.base.exit_codes import ReportedError
-from ...media.errors import SigningError
-from ...media.marks.signatures.sign_command import run_sign_command, split_command
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.errors import SigningError
+from facechain.media.marks.signatures.sign_command import run_sign_command, split_command
 
 FORMAT: Final = "facechain-signer-1"
 TRIAL_MESSAGE: Final = b"facechain/signer-check/v1"

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from ...consensus.base.signing import LedgerKey, Purpose
+from facechain.consensus.base.signing import LedgerKey, Purpose
 
 MAGIC: Final = b"FCSEALED"
 VERSION: Final = 1

@@ -22,10 +22,11 @@ from typing import Final, TypeAlias, TypeVar
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
-from ...consensus.base.exit_codes import ErrorWithValues, ExitCode
-from ...consensus.base.signing import LedgerKey, NodeKey
-from ...media.system.users import real_uid
+from facechain.consensus.base.ed25519 import PUBLIC_KEY_BYTES
+from facechain.consensus.base.exit_codes import ErrorWithValues, ExitCode
+from facechain.consensus.base.signing import LedgerKey, NodeKey
+from facechain.media.system.users import real_uid
+
 from . import pkcs8
 from .external_signer_key import CommandPrivateKey, parse_public_key
 from .owner_only_files import create_private_file, make_private_directory, read_private_file

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...consensus.base.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
+
 from .keystore import KeyRefused, read_key_file, write_key_file
 
 NODE_KEY_FILE = "node-key.pem"

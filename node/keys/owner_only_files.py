@@ -9,10 +9,10 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.exit_codes import ReportedError
-from ...media.files.atomic_write import Durability, write_file
-from ...media.files.permissions import describe_open, make_private
-from ...media.files.synced import make_folders
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.permissions import describe_open, make_private
+from facechain.media.files.synced import make_folders
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700

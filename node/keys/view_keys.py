@@ -18,7 +18,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
-from ...consensus.base.exit_codes import ExitCode, ReportedError
+from facechain.consensus.base.exit_codes import ExitCode, ReportedError
+
 from . import pkcs8
 from .keystore import KeyFileInvalid, KeyRefused
 from .owner_only_files import create_private_file, read_private_file

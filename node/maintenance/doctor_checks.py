@@ -18,38 +18,39 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.exit_codes import ReportedError
-from ...media.files.image_finder import join_names
-from ...media.files.permissions import how_to_close
-from ...media.marks.signatures.certificate_files import CertificateFiles
-from ...media.system.install_hints import (
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.permissions import how_to_close
+from facechain.media.marks.signatures.certificate_files import CertificateFiles
+from facechain.media.system.install_hints import (
     installed_onnx_runtimes,
     installed_opencv,
     onnx_runtime_repair_hint,
     opencv_repair_hint,
 )
-from ...media.system.resources import free_inodes
-from ...media.system.users import is_root
-from ..clock_health import future_tip_advice
-from ..index.chain_index import ChainReader
-from ..keys.keystore import SUFFIX, Keystore
-from ..open_file_limit import RESERVED_DESCRIPTORS, raise_limit
-from ..settings.config import NodeConfig
-from ..settings.genesis_file import MISSING_GENESIS_ADVICE, read_genesis
-from ..settings.network_filesystem_warning import SHARE_ADVICE, share_type
-from ..settings.run_as_data_dir_owner import owner_of, places_to_give, unusable_by
-from ..settings.shipped_units import SERVICE_DATA_DIR
-from ..settings.signing_certificates import (
+from facechain.media.system.resources import free_inodes
+from facechain.media.system.users import is_root
+from facechain.node.clock_health import future_tip_advice
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.keys.keystore import SUFFIX, Keystore
+from facechain.node.open_file_limit import RESERVED_DESCRIPTORS, raise_limit
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.genesis_file import MISSING_GENESIS_ADVICE, read_genesis
+from facechain.node.settings.network_filesystem_warning import SHARE_ADVICE, share_type
+from facechain.node.settings.run_as_data_dir_owner import owner_of, places_to_give, unusable_by
+from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
+from facechain.node.settings.signing_certificates import (
     certificate_files,
     has_certificate,
     is_certificate_named,
     private_certificate_files,
 )
-from ..settings.value_types import Endpoint
-from ..store.errors import StoreError
-from ..store.instance_lock import LOCK_NAME
-from ..store.lmdb_file_check import DATA_NAME
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.store.errors import StoreError
+from facechain.node.store.instance_lock import LOCK_NAME
+from facechain.node.store.lmdb_file_check import DATA_NAME
+
 from .errors import MaintenanceRefused
 from .find_and_stop_node import process_using_store
 from .open_store import ReadOnlyStore
@@ -357,7 +358,7 @@ def _certificates(config: NodeConfig) -> Iterator[DoctorFinding]:
 def _certificate(
     name: str, find_files: Callable[[], CertificateFiles], failure: Callable[[str, str, str], DoctorFinding]
 ) -> DoctorFinding:
-    from ...media.marks.certificates import RENEW_ADVICE  # noqa: PLC0415
+    from facechain.media.marks.certificates import RENEW_ADVICE  # noqa: PLC0415
 
     try:
         certificates, _ = find_files().read()

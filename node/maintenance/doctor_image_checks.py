@@ -5,8 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from ...media.files.short_files import find_short
-from ..settings.data_dir import DataDir
+from facechain.media.files.short_files import find_short
+from facechain.node.settings.data_dir import DataDir
+
 from .doctor_checks import DoctorFinding, warning
 from .doctor_status_checks import RESTORE_ADVICE
 

@@ -7,11 +7,12 @@ from collections.abc import Iterator
 from importlib import import_module
 from typing import Final
 
-from ...media.errors import MissingPackageError
-from ...media.system.install_hints import installed_onnx_runtimes, reinstall_hint
-from ...media.system.platforms import IS_POSIX
-from ..settings.config import NodeConfig
-from ..settings.shipped_units import SERVICE_DATA_DIR
+from facechain.media.errors import MissingPackageError
+from facechain.media.system.install_hints import installed_onnx_runtimes, reinstall_hint
+from facechain.media.system.platforms import IS_POSIX
+from facechain.node.settings.config import NodeConfig
+from facechain.node.settings.shipped_units import SERVICE_DATA_DIR
+
 from .doctor_checks import DoctorFinding, examine_onnx_runtime, examine_opencv, good, problem, warning
 
 _COMPILED: Final = {
@@ -61,7 +62,7 @@ def _broken_packages() -> Iterator[DoctorFinding]:
 
 
 def _onnx_runtime() -> DoctorFinding:
-    from ...media.onnx_network import runtime_version  # noqa: PLC0415 - loads NumPy
+    from facechain.media.onnx_network import runtime_version  # noqa: PLC0415 - loads NumPy
 
     try:
         return good("ONNX Runtime", runtime_version())

@@ -9,8 +9,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from ...media.files.image_finder import join_names
-from ..settings.network_presets import RECOMMENDED_VERSION
+from facechain.media.files.image_finder import join_names
+from facechain.node.settings.network_presets import RECOMMENDED_VERSION
+
 from .doctor_checks import DoctorFinding, warning
 
 FIRST_BUILDS: Final = {2: ((0, 2, 0), "20261219184059"), 3: ((0, 6, 0), "20261229055650")}

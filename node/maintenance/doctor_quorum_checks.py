@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
-from ..settings.network_presets import RECOMMENDED_VERSION
-from ..settings.quorum_advice import minority_warning
+from facechain.node.settings.network_presets import RECOMMENDED_VERSION
+from facechain.node.settings.quorum_advice import minority_warning
+
 from .doctor_checks import CHECKPOINT_LAG_BLOCKS, DoctorFinding, good, problem, warning
 
 WAITING_BLOCKS: Final = CHECKPOINT_LAG_BLOCKS

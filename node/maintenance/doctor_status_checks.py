@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from ...media.dataset.given_up import given_up_marker
+from facechain.media.dataset.given_up import given_up_marker
+
 from .doctor_checks import DoctorFinding, good, warning
 
 RESTORE_ADVICE: Final = "restore a backup or have their author submit them again"

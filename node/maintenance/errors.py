@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from itertools import zip_longest
 from typing import ClassVar
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.exit_codes import CodedError, ExitCode
-from ...consensus.base.kv import MissingNode
-from ..store.errors import INTACT, describe_damage
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.exit_codes import CodedError, ExitCode
+from facechain.consensus.base.kv import MissingNode
+from facechain.node.store.errors import INTACT, describe_damage
 
 VALUE_HEX_MAX = 80
 """Maximum number of hex digits of a value that an error message shows."""

@@ -15,11 +15,12 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from ...media.system.file_access import open_descriptor
-from ...media.system.file_locks import lock, unlock
-from ...media.system.processes import ProcessId, wait_for_end
-from ..settings.data_dir import DataDir
-from ..store.instance_lock import LOCK_NAME
+from facechain.media.system.file_access import open_descriptor
+from facechain.media.system.file_locks import lock, unlock
+from facechain.media.system.processes import ProcessId, wait_for_end
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.instance_lock import LOCK_NAME
+
 from .errors import MaintenanceRefused
 
 NODE_WORDS: Final = (b"node", b"start")

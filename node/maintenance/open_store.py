@@ -9,15 +9,16 @@ from typing import Final, Self
 
 import lmdb
 
-from ...consensus.base.kv import Bucket
-from ...media.system.new_file_owner import creating_files
-from ..store.errors import StoreCorrupt, StoreSchema
-from ..store.instance_lock import InstanceLock
-from ..store.lmdb_errors import translated_errors
-from ..store.lmdb_file_check import DATA_NAME, check_file
-from ..store.lmdb_store import DATABASES_MAX, READERS_MAX
-from ..store.lmdb_transaction import LmdbReader
-from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table
+from facechain.consensus.base.kv import Bucket
+from facechain.media.system.new_file_owner import creating_files
+from facechain.node.store.errors import StoreCorrupt, StoreSchema
+from facechain.node.store.instance_lock import InstanceLock
+from facechain.node.store.lmdb_errors import translated_errors
+from facechain.node.store.lmdb_file_check import DATA_NAME, check_file
+from facechain.node.store.lmdb_store import DATABASES_MAX, READERS_MAX
+from facechain.node.store.lmdb_transaction import LmdbReader
+from facechain.node.store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, Table
+
 from .errors import MaintenanceRefused
 
 SPARE_MAP_BYTES: Final = 1 << 30

@@ -6,12 +6,12 @@ pass, and a repair would delete them.
 
 from __future__ import annotations
 
-from ...consensus.base.exit_codes import CodedError, ExitCode
-from ...consensus.base.hashing import sha256
-from ...consensus.block import HEADER_BYTES, unpack_header
-from ...consensus.upgrade import SUPPORTED_VERSIONS
-from ..store.interface import Reader
-from ..store.schema import Table
+from facechain.consensus.base.exit_codes import CodedError, ExitCode
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.block import HEADER_BYTES, unpack_header
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table
 
 
 class NewerReleaseNeeded(CodedError):

@@ -12,17 +12,18 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ...consensus.block import Body, SealedHeader
-from ..chain.active_chain import GROUP_BLOCKS_MAX
-from ..index.block_store import delete_blocks
-from ..index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
-from ..index.errors import StoreDamaged
-from ..index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
-from ..store.interface import Reader, Store, Writer
-from ..store.lmdb_file_check import DATA_NAME
-from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import PRUNED_KEY, stored_number
-from ..store.schema import Table, height_key
+from facechain.consensus.block import Body, SealedHeader
+from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX
+from facechain.node.index.block_store import delete_blocks
+from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
+from facechain.node.index.errors import StoreDamaged
+from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
+from facechain.node.store.interface import Reader, Store, Writer
+from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
+from facechain.node.store.schema import Table, height_key
+
 from .errors import damage_at
 from .open_store import exclusive_access, require_store
 from .progress import Progress, silent

@@ -10,22 +10,34 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import Block, Body, SealedHeader
-from ...consensus.params import Genesis
-from ...consensus.statement import Statement
-from ...consensus.validation import check_payload_hash
-from ..chain.active_chain import ChainState
-from ..index.block_index import delete_index
-from ..index.block_store import operator_refusals, write_operator_refusal, write_refused
-from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
-from ..settings.data_dir import CATALOGUE_FILE
-from ..store.errors import INTACT, StoreCorrupt
-from ..store.interface import Reader, Writer
-from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
-from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY, GENESIS_KEY, PRUNED_KEY, stored_number
-from ..store.schema import OLDEST_SCHEMA, Table, height_key
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import Block, Body, SealedHeader
+from facechain.consensus.params import Genesis
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_payload_hash
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.block_index import delete_index
+from facechain.node.index.block_store import operator_refusals, write_operator_refusal, write_refused
+from facechain.node.index.chain_index import (
+    BODY_DECODE_BYTES_MAX,
+    HEADER_FLAG_BODY,
+    HEADER_FLAG_INVALID,
+    TIP_KEY,
+)
+from facechain.node.settings.data_dir import CATALOGUE_FILE
+from facechain.node.store.errors import INTACT, StoreCorrupt
+from facechain.node.store.interface import Reader, Writer
+from facechain.node.store.lmdb_file_check import DATA_NAME, check_file, find_damage
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.meta_keys import (
+    CHECKPOINT_KEY,
+    CHECKPOINT_VOTES_KEY,
+    GENESIS_KEY,
+    PRUNED_KEY,
+    stored_number,
+)
+from facechain.node.store.schema import OLDEST_SCHEMA, Table, height_key
+
 from .errors import MaintenanceRefused, damage_at
 from .open_store import ReadOnlyStore, exclusive_access
 from .progress import STEP_ROWS, Progress, silent

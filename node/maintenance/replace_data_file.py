@@ -12,12 +12,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ...media.files.atomic_write import sync_folder
-from ...media.system.file_access import open_descriptor, sync_descriptor
-from ...media.system.users import set_mode
-from ..store.backup_marker import release_backup
-from ..store.errors import INTACT
-from ..store.lmdb_file_check import DATA_NAME, find_damage
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.system.file_access import open_descriptor, sync_descriptor
+from facechain.media.system.users import set_mode
+from facechain.node.store.backup_marker import release_backup
+from facechain.node.store.errors import INTACT
+from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
+
 from .errors import MaintenanceRefused, StoreDamage
 from .open_store import ReadOnlyStore
 

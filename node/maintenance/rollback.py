@@ -17,18 +17,30 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.block import SealedHeader
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.state import StateView
-from ...consensus.statement import Statement
-from ..chain.active_chain import GROUP_BLOCKS_MAX
-from ..index.block_store import delete_blocks, stored_block, write_disconnected, write_operator_refusal
-from ..index.chain_index import HEADER_FLAG_INVALID, ChainReader
-from ..store.interface import Reader, Store, Writer
-from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, CHECKPOINT_VOTES_KEY, PRUNED_KEY, stored_number
-from ..store.schema import Table, height_key
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import GROUP_BLOCKS_MAX
+from facechain.node.index.block_store import (
+    delete_blocks,
+    stored_block,
+    write_disconnected,
+    write_operator_refusal,
+)
+from facechain.node.index.chain_index import HEADER_FLAG_INVALID, ChainReader
+from facechain.node.store.interface import Reader, Store, Writer
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.meta_keys import (
+    BASE_KEY,
+    CHECKPOINT_KEY,
+    CHECKPOINT_VOTES_KEY,
+    PRUNED_KEY,
+    stored_number,
+)
+from facechain.node.store.schema import Table, height_key
+
 from .errors import MaintenanceRefused
 from .open_store import require_store
 from .progress import Progress, silent

@@ -20,29 +20,36 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.kv import Bucket
-from ...consensus.block import Block, Body, SealedHeader
-from ...consensus.chain import BlockTree
-from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.params import DRAFTS, Genesis
-from ...consensus.state import TREES, StateView, state_root, sub_roots
-from ...consensus.state_transition import genesis_block
-from ...consensus.upgrade import SUPPORTED_VERSIONS
-from ...consensus.validation import check_body, check_header, check_seal
-from ...media.files.atomic_write import staged
-from ...media.files.synced import make_folders
-from ..index.block_store import write_header_and_body
-from ..index.chain_index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
-from ..settings.run_as_data_dir_owner import access_to
-from ..store.catch_up_marker import mark_behind
-from ..store.instance_lock import InstanceLock
-from ..store.interface import Writer
-from ..store.lmdb_file_check import DATA_NAME
-from ..store.lmdb_store import LmdbStore
-from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
-from ..store.schema import Table, height_key
+from facechain.consensus.base.encoding import as_array, as_bytes, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.block import Block, Body, SealedHeader
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import DRAFTS, Genesis
+from facechain.consensus.state import TREES, StateView, state_root, sub_roots
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+from facechain.consensus.validation import check_body, check_header, check_seal
+from facechain.media.files.atomic_write import staged
+from facechain.media.files.synced import make_folders
+from facechain.node.index.block_store import write_header_and_body
+from facechain.node.index.chain_index import (
+    BODY_DECODE_BYTES_MAX,
+    TIP_KEY,
+    block_rows,
+    write_index,
+    write_rows,
+)
+from facechain.node.settings.run_as_data_dir_owner import access_to
+from facechain.node.store.catch_up_marker import mark_behind
+from facechain.node.store.instance_lock import InstanceLock
+from facechain.node.store.interface import Writer
+from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.lmdb_store import LmdbStore
+from facechain.node.store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY
+from facechain.node.store.schema import Table, height_key
+
 from .errors import MaintenanceRefused, SnapshotDamage, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore
 from .progress import STEP_ROWS, Progress, silent

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import BinaryIO, Final
 
-from ...consensus.base.errors import DecodeError
-from ..index.chain_index import BODY_DECODE_BYTES_MAX
+from facechain.consensus.base.errors import DecodeError
+from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX
 
 MAGIC: Final = b"facechain snapshot 1\n"
 _FRAME: Final = struct.Struct(">BQ")

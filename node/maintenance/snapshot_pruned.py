@@ -13,14 +13,15 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
-from ...consensus.base.errors import DecodeError
-from ...consensus.block import SealedHeader
-from ..index.chain_index import HEADER_FLAG_BODY, write_rows
-from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody
-from ..store.interface import Reader, Store
-from ..store.meta_keys import PRUNED_KEY, stored_number
-from ..store.schema import Table, height_key
+from facechain.consensus.base.encoding import as_array, as_bytes, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.block import SealedHeader
+from facechain.node.index.chain_index import HEADER_FLAG_BODY, write_rows
+from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody
+from facechain.node.store.interface import Reader, Store
+from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
+from facechain.node.store.schema import Table, height_key
+
 from .errors import check_same
 from .progress import STEP_ROWS, silent
 from .snapshot_file import SnapshotFrame, SnapshotWriter

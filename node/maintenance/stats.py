@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..index.chain_index import TIP_KEY
-from ..store.lmdb_file_check import DATA_NAME
-from ..store.meta_keys import BASE_KEY, PRUNED_KEY, stored_number
-from ..store.record_runs.run_directory_and_merges import live_runs
-from ..store.schema import SCHEMA_VERSION, Table
+from facechain.node.index.chain_index import TIP_KEY
+from facechain.node.store.lmdb_file_check import DATA_NAME
+from facechain.node.store.meta_keys import BASE_KEY, PRUNED_KEY, stored_number
+from facechain.node.store.record_runs.run_directory_and_merges import live_runs
+from facechain.node.store.schema import SCHEMA_VERSION, Table
+
 from .open_store import ReadOnlyStore
 
 

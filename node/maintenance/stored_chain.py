@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 
-from ...consensus.params import Genesis
-from ...consensus.state import StateView
-from ..index.chain_index import ChainReader
-from ..settings.data_dir import DataDir
-from ..store.meta_keys import GENESIS_KEY, NETWORK_KEY
-from ..store.schema import Table
+from facechain.consensus.params import Genesis
+from facechain.consensus.state import StateView
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.meta_keys import GENESIS_KEY, NETWORK_KEY
+from facechain.node.store.schema import Table
+
 from .open_store import ReadOnlyStore, exclusive_access
 
 

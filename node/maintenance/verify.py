@@ -10,14 +10,14 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from ...consensus.params import Genesis
-from ..index.chain_index import TIP_KEY
-from ..index.pruned_body import PRUNED_ROWS_KEY
-from ..settings.data_dir import DataDir
-from ..store.errors import INTACT, StoreCorrupt
-from ..store.interface import Reader
-from ..store.lmdb_file_check import DATA_NAME, check_file, find_damage
-from ..store.meta_keys import (
+from facechain.consensus.params import Genesis
+from facechain.node.index.chain_index import TIP_KEY
+from facechain.node.index.pruned_body import PRUNED_ROWS_KEY
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.errors import INTACT, StoreCorrupt
+from facechain.node.store.interface import Reader
+from facechain.node.store.lmdb_file_check import DATA_NAME, check_file, find_damage
+from facechain.node.store.meta_keys import (
     BASE_KEY,
     CHECKPOINT_KEY,
     CHECKPOINT_VOTES_KEY,
@@ -27,7 +27,8 @@ from ..store.meta_keys import (
     REFUSED_PREFIX,
     WORK_PREFIX,
 )
-from ..store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
+from facechain.node.store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
+
 from .backups.contents import inspect_backup, is_backup
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error

@@ -15,13 +15,14 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError
-from ...media.files.temporary import temporary_folder
-from ..index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
-from ..index.catalogue import Catalogue
-from ..index.chain_index import ChainReader
-from ..settings.data_dir import DataDir
-from ..store.errors import StoreError
+from facechain.consensus.base.errors import ConsensusError
+from facechain.media.files.temporary import temporary_folder
+from facechain.node.index.block_index import FORMAT, UPGRADED_FORMATS, IndexIncomplete, position_of
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.errors import StoreError
+
 from .errors import StoreDamage
 from .open_store import ReadOnlyStore
 from .progress import Progress

@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.base.signing import Purpose, verify_signature
-from ...consensus.block import Body, Header, SealedHeader
-from ...consensus.chain import BlockTree
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import Checkpoint
-from ...consensus.proof_of_work import meets_target
-from ...consensus.state import StateView
-from ...consensus.state_transition import genesis_block
-from ...consensus.statement import Statement
-from ...consensus.validation import check_body, check_header, check_payload_hash, check_seal, check_statement
-from ..chain.evicted_headers import WORK_BYTES
-from ..chain.header_load import FLAGS, ROW_BYTES
-from ..index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY
-from ..index.pruned_body import PrunedBody
-from ..store.meta_keys import CHECKPOINT_KEY, WORK_PREFIX
-from ..store.schema import Table, height_key, prefix_stop
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.base.signing import Purpose, verify_signature
+from facechain.consensus.block import Body, Header, SealedHeader
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.proof_of_work import meets_target
+from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import (
+    check_body,
+    check_header,
+    check_payload_hash,
+    check_seal,
+    check_statement,
+)
+from facechain.node.chain.evicted_headers import WORK_BYTES
+from facechain.node.chain.header_load import FLAGS, ROW_BYTES
+from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY
+from facechain.node.index.pruned_body import PrunedBody
+from facechain.node.store.meta_keys import CHECKPOINT_KEY, WORK_PREFIX
+from facechain.node.store.schema import Table, height_key, prefix_stop
+
 from .errors import StoreDamage, check_same, damage_at
 from .progress import with_progress
 from .verify_report import Level, VerifyContext

@@ -8,14 +8,15 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from ...consensus.base.exit_codes import CodedError, ExitCode
-from ...media.files.image_finder import join_names
-from ..image_store.attached_files import FOLDER as ATTACHED_FOLDER
-from ..image_store.attached_files import has_hash
-from ..image_store.combined_store import FETCHED
-from ..image_store.damaged_uploads import DamagedUploads
-from ..image_store.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
-from ..settings.data_dir import DataDir
+from facechain.consensus.base.exit_codes import CodedError, ExitCode
+from facechain.media.files.image_finder import join_names
+from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.attached_files import has_hash
+from facechain.node.image_store.combined_store import FETCHED
+from facechain.node.image_store.damaged_uploads import DamagedUploads
+from facechain.node.image_store.hashed_files import NAME_CHARACTERS, HashedFiles, read_checked
+from facechain.node.settings.data_dir import DataDir
+
 from .backups.non_store_files import image_store_of
 from .progress import Progress, with_progress
 from .verify_report import Level, VerifyReport

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
-from ...consensus.block import Body
-from ...consensus.state_transition import CheckedStatement
-from ..index.chain_index import (
+from facechain.consensus.block import Body
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.node.index.chain_index import (
     BODY_DECODE_BYTES_MAX,
     Place,
     batch_references,
@@ -15,9 +15,10 @@ from ..index.chain_index import (
     placed_records,
     references,
 )
-from ..index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody, RowSum
-from ..store.interface import Reader
-from ..store.schema import Table, height_key
+from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, IndexRow, PrunedBody, RowSum
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table, height_key
+
 from .errors import StoreDamage, check_same, damage_at
 from .progress import with_progress
 from .verify_record_index import RunsCheck, note_runs

@@ -9,22 +9,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...consensus.base.kv import Bucket
-from ...consensus.pixel_hash_index import RootedRun, stack_rows
-from ...consensus.state import record_index
-from ..index.pruned_body import RowSum
-from ..store.errors import INTACT
-from ..store.interface import Reader
-from ..store.record_runs.absence_proof_trees import RunTrees
-from ..store.record_runs.row_layout import ROW_BYTES, PlacedRecords, count_rows
-from ..store.record_runs.run_directory_and_merges import DirectoryRun, RunsDamaged, directory_of, live_runs
-from ..store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, chunk_rows, read_run
-from ..store.schema import Table
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.pixel_hash_index import RootedRun, stack_rows
+from facechain.consensus.state import record_index
+from facechain.node.index.pruned_body import RowSum
+from facechain.node.store.errors import INTACT
+from facechain.node.store.interface import Reader
+from facechain.node.store.record_runs.absence_proof_trees import RunTrees
+from facechain.node.store.record_runs.row_layout import ROW_BYTES, PlacedRecords, count_rows
+from facechain.node.store.record_runs.run_directory_and_merges import (
+    DirectoryRun,
+    RunsDamaged,
+    directory_of,
+    live_runs,
+)
+from facechain.node.store.record_runs.update_and_lookup import LOGICAL_NAMES, RUN_TABLES, chunk_rows, read_run
+from facechain.node.store.schema import Table
+
 from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .verify_report import Level, VerifyContext
 
 if TYPE_CHECKING:
-    from ..store.record_runs.row_arrays import RowArray
+    from facechain.node.store.record_runs.row_arrays import RowArray
 
 
 class RunsCheck:
@@ -46,7 +52,7 @@ class RunsCheck:
 
         For a pruned block, call `add_dropped` instead.
         """
-        from ..store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
+        from facechain.node.store.record_runs.row_arrays import block_rows  # noqa: PLC0415 - numpy
 
         if not batches:
             return
@@ -96,7 +102,7 @@ class RunsCheck:
         """
         import numpy as np  # noqa: PLC0415
 
-        from ..store.record_runs.row_arrays import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
+        from facechain.node.store.record_runs.row_arrays import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
 
         place = f"table '{table}', {run}"
         try:

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from ...consensus import pixel_hash_index as rules
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.pixel_hash_index import Run, run_root, sorted_hashes
-from ..store.interface import Reader
-from ..store.record_runs.absence_proof_trees import rows_of
+from facechain.consensus import pixel_hash_index as rules
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.pixel_hash_index import Run, run_root, sorted_hashes
+from facechain.node.store.interface import Reader
+from facechain.node.store.record_runs.absence_proof_trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.MERGE_FAN_IN
 """While `db verify` replays the chain, it keeps a sorted list of pixel hashes in memory only up to this length.

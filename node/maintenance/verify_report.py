@@ -5,8 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from ...consensus.params import Genesis
-from ..store.interface import Reader
+from facechain.consensus.params import Genesis
+from facechain.node.store.interface import Reader
+
 from .progress import Progress
 
 

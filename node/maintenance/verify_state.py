@@ -9,14 +9,15 @@ from __future__ import annotations
 
 from itertools import chain
 
-from ...consensus.base import history_tree, merkle, sparse_merkle
-from ...consensus.base.kv import Bucket, Delta
-from ...consensus.block import Header, SealedHeader
-from ...consensus.payloads import ImageBatch
-from ...consensus.state import TREES, state_root, sub_roots, tree_key
-from ...consensus.state_transition import genesis_block
-from ...consensus.validation import connect_block
-from ..store.schema import Table
+from facechain.consensus.base import history_tree, merkle, sparse_merkle
+from facechain.consensus.base.kv import Bucket, Delta
+from facechain.consensus.block import Header, SealedHeader
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.state import TREES, state_root, sub_roots, tree_key
+from facechain.consensus.state_transition import genesis_block
+from facechain.consensus.validation import connect_block
+from facechain.node.store.schema import Table
+
 from .errors import StoreDamage, check_same, compare_rows, damage_at
 from .progress import STEP_ROWS, with_progress
 from .verify_index import read_body

@@ -8,9 +8,9 @@ from typing import Final
 
 import lmdb
 
-from ...consensus.base.kv import Bucket, Delta
-from ...media.files.temporary import temporary_folder
-from ..store.lmdb_store import NEW_FORMAT
+from facechain.consensus.base.kv import Bucket, Delta
+from facechain.media.files.temporary import temporary_folder
+from facechain.node.store.lmdb_store import NEW_FORMAT
 
 MAP_BYTES: Final = 1 << 38
 

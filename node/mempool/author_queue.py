@@ -7,8 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from ...consensus.state_transition import CheckedStatement
-from ...consensus.statement import Statement
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.consensus.statement import Statement
+
 from .pending_state import Key
 
 

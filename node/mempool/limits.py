@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.exit_codes import ReportedError
-from ...consensus.statement import Statement
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.statement import Statement
 
 MIB: Final = 2**20
 

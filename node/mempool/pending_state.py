@@ -11,13 +11,14 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.base.kv import Bucket, StateReader
-from ...consensus.header_tree_node import HeaderNode
-from ...consensus.params import Params
-from ...consensus.payloads import first_version
-from ...consensus.state import StateView
-from ...consensus.state_transition import CheckedStatement, Transition
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.kv import Bucket, StateReader
+from facechain.consensus.header_tree_node import HeaderNode
+from facechain.consensus.params import Params
+from facechain.consensus.payloads import first_version
+from facechain.consensus.state import StateView
+from facechain.consensus.state_transition import CheckedStatement, Transition
+
 from .limits import MempoolRefusal
 
 Key = tuple[Bucket, bytes]

@@ -27,15 +27,16 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final, Self
 
-from ...consensus.base.errors import DecodeError, RuleViolation
-from ...consensus.block import Block
-from ...consensus.params import Params
-from ...consensus.statement import Statement
-from ..index.block_store import stored_block
-from ..index.chain_index import ChainReader
-from ..index.lazy_block import ReadBlock, StoredBlock
-from ..store.interface import Reader, Store, Writer
-from ..store.schema import LEFT_TIP_KEY, Table
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.block import Block
+from facechain.consensus.params import Params
+from facechain.consensus.statement import Statement
+from facechain.node.index.block_store import stored_block
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.lazy_block import ReadBlock, StoredBlock
+from facechain.node.store.interface import Reader, Store, Writer
+from facechain.node.store.schema import LEFT_TIP_KEY, Table
+
 from .limits import (
     DEFAULT_LIMITS,
     KEEP_ROWS_BLOCKS,

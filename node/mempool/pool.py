@@ -17,16 +17,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.block import Block
-from ...consensus.enums_and_permissions import PERMISSIONS
-from ...consensus.params import Params
-from ...consensus.payloads import RoleApproval
-from ...consensus.state_transition import CheckedStatement
-from ...consensus.statement import Statement
-from ...consensus.validation import check_statement
-from ..bounded_dict import put_bounded
-from ..index.chain_index import references
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.block import Block
+from facechain.consensus.enums_and_permissions import PERMISSIONS
+from facechain.consensus.params import Params
+from facechain.consensus.payloads import RoleApproval
+from facechain.consensus.state_transition import CheckedStatement
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_statement
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.index.chain_index import references
+
 from .author_queue import AuthorQueue, PoolEntry
 from .limits import (
     DEFAULT_LIMITS,

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.statement import Statement
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.statement import Statement
+
 from .author_queue import AuthorQueue, PoolEntry
 from .pending_state import PendingChanges, TipState
 

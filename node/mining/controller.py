@@ -19,15 +19,16 @@ from collections.abc import Awaitable, Collection, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, cast
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.signing import LedgerKey
-from ...consensus.block import Block, Body, Header, SealedHeader, seal_header
-from ...consensus.chain import BlockTree
-from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.params import Params
-from ...consensus.proof_of_work import bits_to_target, block_work
-from ...consensus.state import StateView
-from ...consensus.validation import earliest_time
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
+from facechain.consensus.chain import BlockTree
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.params import Params
+from facechain.consensus.proof_of_work import bits_to_target, block_work
+from facechain.consensus.state import StateView
+from facechain.consensus.validation import earliest_time
+
 from .pacing import UNPACED, Pace, needs_pacing, pace_after
 from .staggered_start import mines_alone, recent_producer_keys, turn_ms
 

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ...consensus.chain import HeaderNode
-from ...consensus.params import Params, Retarget
-from ...consensus.proof_of_work import block_work
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.params import Params, Retarget
+from facechain.consensus.proof_of_work import block_work
 
 BURST_BLOCKS: Final = 60
 """Most blocks that are mined ahead of the schedule. On the standard preset, they raise the difficulty by 12%."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from ...media.files.atomic_write import write_durably
+from facechain.media.files.atomic_write import write_durably
 
 FILE_NAME: Final = "recent-peers.json"
 FORMAT: Final = "facechain-recent-peers-1"

@@ -15,8 +15,8 @@ from collections.abc import Collection, Iterable
 from itertools import islice, takewhile
 from typing import Final
 
-from ...consensus.base.hashing import sha256
-from ...consensus.chain import HeaderNode
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.chain import HeaderNode
 
 RECENT_BLOCKS: Final = 60
 """A producer (miner) counts as active if it mined at least one of this many latest blocks."""

@@ -23,7 +23,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from ...media.system.resources import lower_priority
+from facechain.media.system.resources import lower_priority
+
 from .backends import MiningBackend, NonceSearchFunction, open_search
 from .hashlib_nonce_search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 

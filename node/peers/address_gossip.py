@@ -11,9 +11,10 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from ..sync.actions import Action, PeerId, Send
-from ..wire.address_groups import may_advertise
-from ..wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
+from facechain.node.sync.actions import Action, PeerId, Send
+from facechain.node.wire.address_groups import may_advertise
+from facechain.node.wire.messages import BY_TYPE, Address, Addresses, Clock, GetAddresses, ShareAddresses
+
 from .peer_link_and_send_queue import PeerLink
 from .rules.address_book import AddressBook
 from .rules.address_entry import Endpoint

@@ -11,12 +11,13 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from ..bounded_dict import put_bounded
-from ..settings.value_types import PeerPattern
-from ..wire.address_groups import canonical_host, host_and_port, network_group
-from ..wire.connection import PeerConnection
-from ..wire.errors import DisconnectReason, HandshakeError
-from ..wire.limits import PROTOCOL_BAN_SECONDS
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.wire.address_groups import canonical_host, host_and_port, network_group
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import DisconnectReason, HandshakeError
+from facechain.node.wire.limits import PROTOCOL_BAN_SECONDS
+
 from .peer_link_and_send_queue import PeerLink
 from .rules.address_book import AddressBook
 from .rules.address_entry import Endpoint

@@ -12,19 +12,20 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from ...consensus.base.errors import ConsensusError, RuleViolation
-from ...consensus.block import Block
-from ...consensus.statement import Statement
-from ..chain.chain_writer import ChainRunner
-from ..chain.relayed_statements import Relayed
-from ..chain.tip_change_types import ChainUpdate
-from ..index.lazy_block import blocks_in_memory
-from ..mempool import Drop, MempoolRefusal
-from ..store.errors import StoreError
-from ..sync.actions import Action, BlockReady, PeerId, Punish, StatementReceived
-from ..sync.statement_relay import Relay
-from ..sync.synchronizer import Synchronizer
-from ..wire.limits import MAX_INVENTORY
+from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.block import Block
+from facechain.consensus.statement import Statement
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.relayed_statements import Relayed
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.mempool import Drop, MempoolRefusal
+from facechain.node.store.errors import StoreError
+from facechain.node.sync.actions import Action, BlockReady, PeerId, Punish, StatementReceived
+from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.synchronizer import Synchronizer
+from facechain.node.wire.limits import MAX_INVENTORY
+
 from .equivocation_watch import EquivocationWatch
 from .peer_link_and_send_queue import PeerLink
 from .received_block_and_statement_queue import Backlog

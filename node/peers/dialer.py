@@ -12,15 +12,16 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from ...consensus.base.exit_codes import ReportedError
-from ..settings.value_types import Endpoint
-from ..wire.address_groups import host_and_port
-from ..wire.connection import PeerConnection
-from ..wire.errors import AlreadyConnected, DisconnectReason, HandshakeError, WireError
-from ..wire.handshake import LocalNode
-from ..wire.limits import ConnectionLimits
-from ..wire.messages import Service
-from ..wire.transport import connect
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.wire.address_groups import host_and_port
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import AlreadyConnected, DisconnectReason, HandshakeError, WireError
+from facechain.node.wire.handshake import LocalNode
+from facechain.node.wire.limits import ConnectionLimits
+from facechain.node.wire.messages import Service
+from facechain.node.wire.transport import connect
+
 from .admission import PeerAdmission
 from .message_loop import PeerHub
 from .rules import address_entry as peer_entry

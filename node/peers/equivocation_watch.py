@@ -13,14 +13,14 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.block import Block
-from ...consensus.statement import Statement
-from ..chain.active_chain import ChainState
-from ..chain.tip_change_types import ChainUpdate
-from ..index.lazy_block import blocks_in_memory
-from ..mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
-from ..sync.equivocation import Equivocation, Equivocations
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.block import Block
+from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.index.lazy_block import blocks_in_memory
+from facechain.node.mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
+from facechain.node.sync.equivocation import Equivocation, Equivocations
 
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken"})
 """Rejection codes which mean only that another statement already has the same sequence number."""

@@ -13,15 +13,15 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
-from ...consensus.base.errors import ConsensusError
-from ...consensus.block import SealedHeader
-from ..chain.active_chain import ChainState
-from ..image_store.peer_message_dispatch import FileMessage, ImageExchange
-from ..store.errors import StoreError
-from ..sync.actions import Action, PeerId, Punish, Send
-from ..sync.statement_relay import ReadStatements, Relay, read_statements
-from ..sync.synchronizer import Synchronizer
-from ..wire.messages import (
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.block import SealedHeader
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.image_store.peer_message_dispatch import FileMessage, ImageExchange
+from facechain.node.store.errors import StoreError
+from facechain.node.sync.actions import Action, PeerId, Punish, Send
+from facechain.node.sync.statement_relay import ReadStatements, Relay, read_statements
+from facechain.node.sync.synchronizer import Synchronizer
+from facechain.node.wire.messages import (
     Addresses,
     AnnounceBlock,
     BodyChunk,
@@ -42,6 +42,7 @@ from ..wire.messages import (
     Statements,
     Status,
 )
+
 from .address_gossip import AddressGossip
 from .peer_link_and_send_queue import PeerLink
 

@@ -15,23 +15,24 @@ import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence
 
-from ...consensus.block import Block
-from ...consensus.statement import Statement
-from ..chain.active_chain import ChainState
-from ..chain.chain_writer import ChainRunner
-from ..chain.tip_change_types import ChainUpdate
-from ..image_store.combined_store import ImageFolders
-from ..image_store.peer_message_dispatch import ImageExchange
-from ..sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
-from ..sync.limits_and_peer_state import DEFAULT_LIMITS
-from ..sync.low_work_header_check import SALT_BYTES, HeaderRules
-from ..sync.statement_relay import Relay
-from ..sync.synchronizer import Synchronizer
-from ..wire.address_groups import host_and_port
-from ..wire.connection import PeerConnection
-from ..wire.errors import DisconnectReason, WireError
-from ..wire.limits import SEND_TOTAL_BYTES
-from ..wire.messages import Message
+from facechain.consensus.block import Block
+from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.chain.tip_change_types import ChainUpdate
+from facechain.node.image_store.combined_store import ImageFolders
+from facechain.node.image_store.peer_message_dispatch import ImageExchange
+from facechain.node.sync.actions import Action, BlockReady, DropPeer, PeerId, Punish, Send, StatementReceived
+from facechain.node.sync.limits_and_peer_state import DEFAULT_LIMITS
+from facechain.node.sync.low_work_header_check import SALT_BYTES, HeaderRules
+from facechain.node.sync.statement_relay import Relay
+from facechain.node.sync.synchronizer import Synchronizer
+from facechain.node.wire.address_groups import host_and_port
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import DisconnectReason, WireError
+from facechain.node.wire.limits import SEND_TOTAL_BYTES
+from facechain.node.wire.messages import Message
+
 from .address_gossip import AddressGossip
 from .admission import PeerAdmission, Refusal
 from .chain_bridge import ChainBridge

@@ -15,19 +15,20 @@ from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
-from ..chain.chain_writer import ChainRunner
-from ..image_store.combined_store import ImageFolders
-from ..image_store.comparison_thumbnails import References
-from ..image_store.s3_files import BucketFiles
-from ..image_store.unservable_files import WithheldFiles
-from ..settings.config import NodeConfig
-from ..store.errors import StoreError
-from ..store.interface import Store
-from ..wire.address_groups import canonical_host
-from ..wire.handshake import LocalNode
-from ..wire.limits import MAX_BLOCK_RELAY, ConnectionLimits
-from ..wire.tls import open_identity
-from ..wire.transport import Listener
+from facechain.node.chain.chain_writer import ChainRunner
+from facechain.node.image_store.combined_store import ImageFolders
+from facechain.node.image_store.comparison_thumbnails import References
+from facechain.node.image_store.s3_files import BucketFiles
+from facechain.node.image_store.unservable_files import WithheldFiles
+from facechain.node.settings.config import NodeConfig
+from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Store
+from facechain.node.wire.address_groups import canonical_host
+from facechain.node.wire.handshake import LocalNode
+from facechain.node.wire.limits import MAX_BLOCK_RELAY, ConnectionLimits
+from facechain.node.wire.tls import open_identity
+from facechain.node.wire.transport import Listener
+
 from .admission import PeerAdmission
 from .dialer import Dialer
 from .message_loop import PeerHub

@@ -9,9 +9,10 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from ..settings.value_types import PeerPattern
-from ..sync.actions import PeerId
-from ..wire.errors import DisconnectReason
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.sync.actions import PeerId
+from facechain.node.wire.errors import DisconnectReason
+
 from .admission import PeerAdmission
 from .peer_link_and_send_queue import PeerLink
 from .rules.address_entry import Endpoint

@@ -12,8 +12,8 @@ import socket
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from ..settings.value_types import Endpoint
-from ..wire.address_groups import Reach, canonical_host, reach_of
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.wire.address_groups import Reach, canonical_host, reach_of
 
 LOOKUP_SECONDS: Final = 30.0
 """Interval between two look-ups of the name."""

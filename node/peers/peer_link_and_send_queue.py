@@ -10,11 +10,11 @@ import logging
 from collections import deque
 from dataclasses import dataclass, field
 
-from ..sync.actions import PeerId
-from ..wire.address_groups import host_and_port
-from ..wire.connection import PeerConnection
-from ..wire.errors import WireError
-from ..wire.messages import (
+from facechain.node.sync.actions import PeerId
+from facechain.node.wire.address_groups import host_and_port
+from facechain.node.wire.connection import PeerConnection
+from facechain.node.wire.errors import WireError
+from facechain.node.wire.messages import (
     AnnounceBlock,
     BodyChunk,
     Files,
@@ -28,6 +28,7 @@ from ..wire.messages import (
     Service,
     Statements,
 )
+
 from .rules.address_entry import Endpoint
 from .rules.address_relay import AddressAllowance
 from .rules.outbound import DialKind

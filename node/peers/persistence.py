@@ -14,13 +14,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
-from ...consensus.base.errors import DecodeError
-from ..settings.value_types import PeerPattern
-from ..store.errors import StoreError
-from ..store.interface import Store, Writer
-from ..store.schema import Table
-from ..wire.limits import MAX_ANCHORS, MAX_HOST_BYTES
+from facechain.consensus.base.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.store.errors import StoreError
+from facechain.node.store.interface import Store, Writer
+from facechain.node.store.schema import Table
+from facechain.node.wire.limits import MAX_ANCHORS, MAX_HOST_BYTES
+
 from .rules.address_book import AddressBook
 from .rules.address_entry import AddressEntry, Endpoint, RandomSource
 from .rules.bans import Ban, BanList

@@ -10,8 +10,8 @@ import contextlib
 import time
 from collections import OrderedDict
 
-from ..bounded_dict import put_bounded
-from ..sync.actions import BlockReady, PeerId, StatementReceived
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.sync.actions import BlockReady, PeerId, StatementReceived
 
 BACKLOG_BYTES_MAX = 32 * 2**20
 """Bytes of received but unprocessed blocks and statements above which the node stops reading from peers."""

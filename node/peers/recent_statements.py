@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
-from ...consensus.block import Block
-from ...consensus.statement import Statement
+from facechain.consensus.block import Block
+from facechain.consensus.statement import Statement
 
 RECENT_BYTES_MAX = 32 * 2**20
 """Size limit of the cache of recently confirmed statements. The oldest are evicted first."""

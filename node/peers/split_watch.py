@@ -18,14 +18,14 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
 
-from ...consensus.chain import HeaderNode
-from ...consensus.payloads import Checkpoint
-from ...consensus.statement import Statement
-from ..bounded_dict import put_bounded
-from ..chain.active_chain import ChainState
-from ..chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
-from ..index.checkpoint_votes import changed_quorums
-from ..store.errors import StoreError
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.statement import Statement
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.checkpoint_votes import VOTES_EACH, BlockPlace, votes_among
+from facechain.node.index.checkpoint_votes import changed_quorums
+from facechain.node.store.errors import StoreError
 
 BRANCHES_CACHED: Final = 64
 """For how many tips of other branches the result is kept, so that a status request does not walk a long branch."""

@@ -9,23 +9,24 @@ from __future__ import annotations
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.audit.absence import AbsenceProof, Gap
-from ...consensus.audit.absence_file import AbsenceFile
-from ...consensus.audit.state_proof import prove_role_entry
-from ...consensus.enums_and_permissions import SEALING_ROLE
-from ...consensus.state import prove_history, record_index, sub_roots
-from ...consensus.upgrade import has_v2_rules
-from ..index.chain_index import ChainReader
-from ..store.meta_keys import GENESIS_KEY
-from ..store.schema import Table
+from facechain.consensus.audit.absence import AbsenceProof, Gap
+from facechain.consensus.audit.absence_file import AbsenceFile
+from facechain.consensus.audit.state_proof import prove_role_entry
+from facechain.consensus.enums_and_permissions import SEALING_ROLE
+from facechain.consensus.state import prove_history, record_index, sub_roots
+from facechain.consensus.upgrade import has_v2_rules
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.store.meta_keys import GENESIS_KEY
+from facechain.node.store.schema import Table
+
 from .checkpoint_chain import PATIENCE_SECONDS, LinkProver
 from .past_state import sealed_header
 
 if TYPE_CHECKING:
-    from ...consensus.audit.checkpoint_chain import CheckpointLink
-    from ...consensus.base.kv import StateReader
-    from ...consensus.block import SealedHeader
-    from ..store.record_runs.absence_proof_trees import RunTrees
+    from facechain.consensus.audit.checkpoint_chain import CheckpointLink
+    from facechain.consensus.base.kv import StateReader
+    from facechain.consensus.block import SealedHeader
+    from facechain.node.store.record_runs.absence_proof_trees import RunTrees
 
 
 _BUSY: Final = "another proof is being made; ask again in a few seconds"

@@ -10,12 +10,13 @@ from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import Any, Final
 
-from ...consensus.base.merkle import Tree
-from ...consensus.image_records import Records
-from ...consensus.payloads import ImageBatch
-from ...consensus.statement import BatchHeader, Statement
-from ..index.chain_index import ChainReader, Place
-from ..sized_cache import SizedCache
+from facechain.consensus.base.merkle import Tree
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import BatchHeader, Statement
+from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.sized_cache import SizedCache
+
 from .related_statements import RelatedStatements
 
 KEPT_BYTES: Final = 24 * 2**20

@@ -17,28 +17,29 @@ from threading import Lock
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.audit.checkpoint_chain import (
+from facechain.consensus.audit.checkpoint_chain import (
     MAX_KEYS,
     MAX_LINKS,
     MAX_VOTES,
     AdministratorSet,
     CheckpointLink,
 )
-from ...consensus.audit.state_proof import EntryProof
-from ...consensus.base.kv import Bucket, StateReader
-from ...consensus.block import SealedHeader
-from ...consensus.params import Genesis, read_known_genesis
-from ...consensus.state import (
+from facechain.consensus.audit.state_proof import EntryProof
+from facechain.consensus.base.kv import Bucket, StateReader
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.params import Genesis, read_known_genesis
+from facechain.consensus.state import (
     ADMINISTRATORS_KEY,
     RoleEntry,
     prove_entry,
     sub_roots,
 )
-from ...consensus.statement import Statement
-from ..index.chain_index import ChainReader, RecordPlace
-from ..index.checkpoint_votes import Endorsed, votes_above
-from ..store.meta_keys import GENESIS_KEY
-from ..store.schema import Table
+from facechain.consensus.statement import Statement
+from facechain.node.index.chain_index import ChainReader, RecordPlace
+from facechain.node.index.checkpoint_votes import Endorsed, votes_above
+from facechain.node.store.meta_keys import GENESIS_KEY
+from facechain.node.store.schema import Table
+
 from .checkpoint_proof_file_cache import LinkCache, read_links, write_links
 from .errors import EvidenceUnavailable
 from .evidence_collector import collect_evidence, collect_linked_evidence

@@ -9,18 +9,18 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
-from ...consensus.audit.checkpoint_chain import (
+from facechain.consensus.audit.checkpoint_chain import (
     MAX_KEYS,
     MAX_LINK_BYTES,
     MAX_LINKS,
     AdministratorSet,
     CheckpointLink,
 )
-from ...consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
-from ...consensus.base.errors import ConsensusError
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.params import Genesis
-from ...media.files.atomic_write import Durability, write_file
+from facechain.consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.params import Genesis
+from facechain.media.files.atomic_write import Durability, write_file
 
 LinkCache = dict[tuple[bytes, AdministratorSet], CheckpointLink]
 """A cache of proofs that administrators signed a block as final (a checkpoint).

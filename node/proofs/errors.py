@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...consensus.base.exit_codes import CodedError
+from facechain.consensus.base.exit_codes import CodedError
 
 
 class EvidenceUnavailable(CodedError):

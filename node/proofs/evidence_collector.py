@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...consensus.audit.checkpoint_chain import CheckpointLink
-from ...consensus.audit.counting_statements import (
+from facechain.consensus.audit.checkpoint_chain import CheckpointLink
+from facechain.consensus.audit.counting_statements import (
     attesting_keys,
     disputed_since,
     later_signers,
@@ -19,7 +19,7 @@ from ...consensus.audit.counting_statements import (
     role_entries_in,
     stage_ids,
 )
-from ...consensus.audit.proof_file_format import (
+from facechain.consensus.audit.proof_file_format import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,
     MAX_STATEMENTS,
@@ -31,16 +31,16 @@ from ...consensus.audit.proof_file_format import (
     RelatedEntries,
     StatementProof,
 )
-from ...consensus.audit.proof_part_checks import read_checkpoint
-from ...consensus.audit.state_proof import EntryProof
-from ...consensus.base import merkle
-from ...consensus.base.kv import Bucket, StateReader
-from ...consensus.block import Body, Header, SealedHeader
-from ...consensus.enums_and_permissions import PERMISSIONS, SEALING_ROLE, Kind, Role
-from ...consensus.image_records import Record
-from ...consensus.params import MEDIAN_TIME_SPAN
-from ...consensus.payloads import ImageBatch, Retract, Stage
-from ...consensus.state import (
+from facechain.consensus.audit.proof_part_checks import read_checkpoint
+from facechain.consensus.audit.state_proof import EntryProof
+from facechain.consensus.base import merkle
+from facechain.consensus.base.kv import Bucket, StateReader
+from facechain.consensus.block import Body, Header, SealedHeader
+from facechain.consensus.enums_and_permissions import PERMISSIONS, SEALING_ROLE, Kind, Role
+from facechain.consensus.image_records import Record
+from facechain.consensus.params import MEDIAN_TIME_SPAN
+from facechain.consensus.payloads import ImageBatch, Retract, Stage
+from facechain.consensus.state import (
     CHECKPOINT_KEY,
     StateView,
     attested_key,
@@ -50,12 +50,13 @@ from ...consensus.state import (
     sub_roots,
     withdrawn_key,
 )
-from ...consensus.statement import ABSENT, Statement
-from ...consensus.upgrade import has_v2_rules, has_v3_rules
-from ..index.chain_index import ChainReader, Place, RecordPlace
-from ..index.errors import RowDamaged
-from ..store.meta_keys import GENESIS_KEY
-from ..store.schema import Table
+from facechain.consensus.statement import ABSENT, Statement
+from facechain.consensus.upgrade import has_v2_rules, has_v3_rules
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
+from facechain.node.index.errors import RowDamaged
+from facechain.node.store.meta_keys import GENESIS_KEY
+from facechain.node.store.schema import Table
+
 from .errors import EvidenceUnavailable
 from .key_names import naming_statements
 from .past_state import PastState, sealed_header

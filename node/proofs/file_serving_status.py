@@ -12,12 +12,13 @@ from dataclasses import dataclass, replace
 from threading import Lock
 from typing import Final
 
-from ...consensus.payloads import Stage
-from ...consensus.state import StateView
-from ...consensus.statement import ABSENT, Statement, StatementHeader
-from ...consensus.withhold_or_erase_requests import FileState, Publication
-from ..bounded_dict import put_bounded
-from ..index.chain_index import ChainReader, Place
+from facechain.consensus.payloads import Stage
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import ABSENT, Statement, StatementHeader
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.index.chain_index import ChainReader, Place
+
 from .related_statements import RelatedStatements
 
 CLAIMS_MAX: Final = 64

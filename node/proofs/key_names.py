@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from ...consensus.audit.key_names import confusable_name, name_in
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.payloads import RoleProposal
-from ...consensus.state import ProposalEntry, StateView, proposal_key
-from ..index.chain_index import ChainReader
-from ..store.schema import Table, prefix_stop
+from facechain.consensus.audit.key_names import confusable_name, name_in
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import RoleProposal
+from facechain.consensus.state import ProposalEntry, StateView, proposal_key
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.store.schema import Table, prefix_stop
+
 from .related_statements import PlacedStatement
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...consensus.audit.counting_statements import disputed_since
-from ...consensus.enums_and_permissions import Kind, Role
-from ...consensus.payloads import KeyRotate
-from ...consensus.state import OPEN_END, StateView
-from ..index.chain_index import ChainReader
+from facechain.consensus.audit.counting_statements import disputed_since
+from facechain.consensus.enums_and_permissions import Kind, Role
+from facechain.consensus.payloads import KeyRotate
+from facechain.consensus.state import OPEN_END, StateView
+from facechain.node.index.chain_index import ChainReader
 
 ROTATIONS_MAX: Final = 256
 

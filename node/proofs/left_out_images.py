@@ -14,13 +14,14 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Final, TypeVar, cast
 
-from ...consensus.audit.combine_registrations import Result
-from ...consensus.image_records import Records
-from ...consensus.state import StateView
-from ...consensus.statement import BatchHeader
-from ...consensus.withhold_or_erase_requests import FileState, Publication
-from ..index.chain_index import ChainReader, Place, RecordPlace
-from ..sized_cache import SizedCache
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.image_records import Records
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import BatchHeader
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace
+from facechain.node.sized_cache import SizedCache
+
 from .batch_cache import BatchCache
 from .file_serving_status import CLAIMS_MAX, FileStates
 from .related_statements import RelatedStatements

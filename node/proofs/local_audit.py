@@ -10,11 +10,12 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ...consensus.audit.evidence_verification import Subject
-from ...consensus.audit.judgement import Judgement, TrustAnchors, judge
-from ...consensus.audit.not_found_reliability import Search
-from ...consensus.audit.proof_file_format import Evidence
-from ..index.chain_index import ChainReader, RecordPlace
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Judgement, TrustAnchors, judge
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.node.index.chain_index import ChainReader, RecordPlace
+
 from .errors import EvidenceUnavailable
 from .evidence_collector import build_evidence
 

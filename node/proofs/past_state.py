@@ -12,13 +12,14 @@ from typing import Final
 
 import msgpack
 
-from ...consensus.base import sparse_merkle
-from ...consensus.base.kv import Bucket, StateReader
-from ...consensus.block import SealedHeader
-from ...consensus.state import TREES
-from ..index.chain_index import ChainReader
-from ..index.errors import StoreDamaged
-from ..store.schema import Table
+from facechain.consensus.base import sparse_merkle
+from facechain.consensus.base.kv import Bucket, StateReader
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.state import TREES
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.errors import StoreDamaged
+from facechain.node.store.schema import Table
+
 from .errors import EvidenceUnavailable
 
 ROOT_KEY: Final = sparse_merkle.node_key(0, 0)

@@ -6,10 +6,11 @@ parts of a proof from the chain.
 
 from __future__ import annotations
 
-from ...consensus.audit.proof_file_format import Evidence, RecordProof
-from ...consensus.base.encoding import pack
-from ...consensus.base.kv import StateReader
-from ..index.chain_index import ChainReader, RecordPlace
+from facechain.consensus.audit.proof_file_format import Evidence, RecordProof
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.kv import StateReader
+from facechain.node.index.chain_index import ChainReader, RecordPlace
+
 from .batch_cache import BatchCache, CachedBatch, SharedProofParts
 from .checkpoint_chain import LinkProver
 from .errors import EvidenceUnavailable

@@ -23,16 +23,16 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from ...consensus.audit.counting_statements import disputed_since
-from ...consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
-from ...consensus.audit.extract_provenance import MEASUREMENTS_EACH, THIRD_PARTY_MEASUREMENTS_REPORTED
-from ...consensus.enums_and_permissions import Kind, Role
-from ...consensus.payloads import Attestation, Retract
-from ...consensus.state import StateView, withdrawn_key
-from ...consensus.statement import ABSENT, Statement
-from ..index.chain_index import ChainReader, Place, pick_statement
-from ..index.stage_index import measurements_of
-from ..store.schema import Table, prefix_stop
+from facechain.consensus.audit.counting_statements import disputed_since
+from facechain.consensus.audit.evidence_verification import WITHDRAWALS_SHOWN_MAX
+from facechain.consensus.audit.extract_provenance import MEASUREMENTS_EACH, THIRD_PARTY_MEASUREMENTS_REPORTED
+from facechain.consensus.enums_and_permissions import Kind, Role
+from facechain.consensus.payloads import Attestation, Retract
+from facechain.consensus.state import StateView, withdrawn_key
+from facechain.consensus.statement import ABSENT, Statement
+from facechain.node.index.chain_index import ChainReader, Place, pick_statement
+from facechain.node.index.stage_index import measurements_of
+from facechain.node.store.schema import Table, prefix_stop
 
 ATTESTATIONS_REPORTED: Final = 8
 """Maximum number of third-party attestations reported for an image. Each author gets at most one.

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, Protocol, TypeAlias
 
-from ...consensus.audit.batch_image_status import status_in_batch
-from ...consensus.audit.combine_registrations import (
+from facechain.consensus.audit.batch_image_status import status_in_batch
+from facechain.consensus.audit.combine_registrations import (
     LocalRegistration,
     Outcome,
     Result,
@@ -21,16 +21,17 @@ from ...consensus.audit.combine_registrations import (
     outcome_of,
     result_of,
 )
-from ...consensus.audit.counting_statements import disputed_since
-from ...consensus.audit.extract_provenance import StageFact, retractions_of, stage_facts
-from ...consensus.audit.proof_file_format import MAX_STATEMENTS
-from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
-from ...consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
-from ...consensus.payloads import Stage
-from ...consensus.state import StateView
-from ...consensus.statement import ABSENT, BatchHeader, Statement
-from ..index.chain_index import ChainReader, Place, RecordPlace, batch_references
-from ..index.errors import RowDamaged
+from facechain.consensus.audit.counting_statements import disputed_since
+from facechain.consensus.audit.extract_provenance import StageFact, retractions_of, stage_facts
+from facechain.consensus.audit.proof_file_format import MAX_STATEMENTS
+from facechain.consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind, StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import ABSENT, BatchHeader, Statement
+from facechain.node.index.chain_index import ChainReader, Place, RecordPlace, batch_references
+from facechain.node.index.errors import RowDamaged
+
 from .key_names import names_of
 from .related_statements import RelatedStatements
 

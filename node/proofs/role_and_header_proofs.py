@@ -9,12 +9,13 @@ from __future__ import annotations
 from threading import Lock
 from typing import Final
 
-from ...consensus.audit.light_client import ProvenHeader
-from ...consensus.audit.state_proof import ROLES_ROOT, EntryProof, RoleProof, prove_role_entry
-from ...consensus.block import SealedHeader
-from ...consensus.enums_and_permissions import SEALING_ROLE, Role
-from ...consensus.state import sub_roots
-from ..index.chain_index import ChainReader
+from facechain.consensus.audit.light_client import ProvenHeader
+from facechain.consensus.audit.state_proof import ROLES_ROOT, EntryProof, RoleProof, prove_role_entry
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Role
+from facechain.consensus.state import sub_roots
+from facechain.node.index.chain_index import ChainReader
+
 from .past_state import PastState, SavedPastState, sealed_header
 
 MARK_BLOCKS: Final = 4_096

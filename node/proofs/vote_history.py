@@ -12,14 +12,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Self
 
-from ...consensus.audit.checkpoint_chain import AdministratorSet
-from ...consensus.block import SealedHeader
-from ...consensus.enums_and_permissions import Role
-from ...consensus.params import Genesis
-from ...consensus.state import OPEN_END, RoleEntry
-from ..index.chain_index import ChainReader
-from ..index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, voted_in
-from ..index.role_holders import role_entries
+from facechain.consensus.audit.checkpoint_chain import AdministratorSet
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.params import Genesis
+from facechain.consensus.state import OPEN_END, RoleEntry
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.checkpoint_votes import Endorsed, changed_quorums, voted_blocks, voted_in
+from facechain.node.index.role_holders import role_entries
+
 from .past_state import sealed_header
 
 NEW_BLOCKS_MAX: Final = 512

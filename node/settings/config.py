@@ -22,12 +22,13 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
-from ...media.dataset.link import is_public_address
-from ...media.files.bounded_read import read_bounded
-from ...media.system.users import real_uid
-from ..wire.handshake import PROTOCOL_VERSIONS
-from ..wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.consensus.base.exit_codes import CodedError, ExitCode, truncate
+from facechain.media.dataset.link import is_public_address
+from facechain.media.files.bounded_read import read_bounded
+from facechain.media.system.users import real_uid
+from facechain.node.wire.handshake import PROTOCOL_VERSIONS
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+
 from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
 from .text_files import read_toml, unreadable_byte
 from .value_types import (

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.exit_codes import CodedError
+from facechain.consensus.base.exit_codes import CodedError
 
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
@@ -158,7 +158,7 @@ class DataDir:
 
     def open_secrets(self) -> list[Path]:
         """Return the paths of the keys, tokens and folders that other users can access. A node refuses to use those."""
-        from ...media.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
+        from facechain.media.files.permissions import is_private  # noqa: PLC0415 - most commands need not load it
 
         paths = (path for pattern in _SECRETS for path in sorted(self.root.glob(pattern)) if path.exists())
         return [path for path in paths if not is_private(path, path.stat())]
@@ -170,8 +170,8 @@ class DataDir:
             DataDirError: a folder cannot be created or written, or other users can access the keys or the
                 store. The error then names all secrets that are open.
         """
-        from ...media.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
-        from ...media.files.synced import make_folders  # noqa: PLC0415 - as above
+        from facechain.media.files.permissions import describe_open, make_private  # noqa: PLC0415 - as above
+        from facechain.media.files.synced import make_folders  # noqa: PLC0415 - as above
 
         for folder in (self.root, self.store, self.keys):
             try:

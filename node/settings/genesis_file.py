@@ -13,10 +13,10 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
-from ...consensus.enums_and_permissions import Role
-from ...consensus.params import (
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.params import (
     ADDED_PARAMS,
     MAX_ADMINISTRATORS,
     MAX_GRANTS,
@@ -30,9 +30,10 @@ from ...consensus.params import (
     check_params_of_version,
     version_of_draft,
 )
-from ...media.files.atomic_write import write_file
-from ...media.files.text_decoding import json_advice
-from ...media.system.trial_hint import QUICK_WAY
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.text_decoding import json_advice
+from facechain.media.system.trial_hint import QUICK_WAY
+
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"

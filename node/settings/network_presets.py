@@ -10,11 +10,11 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.params import Params, Retarget, check_params
-from ...consensus.proof_of_work import bits_to_target
-from ...consensus.retarget import fixed_bits
-from ...consensus.upgrade import SECOND_VERSION, THIRD_VERSION, has_v2_rules
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.params import Params, Retarget, check_params
+from facechain.consensus.proof_of_work import bits_to_target
+from facechain.consensus.retarget import fixed_bits
+from facechain.consensus.upgrade import SECOND_VERSION, THIRD_VERSION, has_v2_rules
 
 STANDARD: Final = "standard"
 

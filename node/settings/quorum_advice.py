@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from ...consensus.upgrade import has_v2_rules
+from facechain.consensus.upgrade import has_v2_rules
+
 from .network_presets import RECOMMENDED_VERSION
 
 

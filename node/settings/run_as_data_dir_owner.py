@@ -20,8 +20,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ...media.system.new_file_owner import creating_for
-from ...media.system.users import (
+from facechain.media.system.new_file_owner import creating_for
+from facechain.media.system.users import (
     become,
     effective_groups,
     effective_uid,
@@ -32,6 +32,7 @@ from ...media.system.users import (
     set_owner,
     walk_open_folders,
 )
+
 from .data_dir import DataDirError
 
 Access = Callable[[], AbstractContextManager[object]]

@@ -14,14 +14,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from ...consensus.base.exit_codes import ReportedError
-from ...media.errors import CertificateError
-from ...media.marks.certificate_warning_log import log_daily
-from ...media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles, read_pem
-from ..keys.owner_only_files import read_private_file
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.errors import CertificateError
+from facechain.media.marks.certificate_warning_log import log_daily
+from facechain.media.marks.signatures.certificate_files import FILE_BYTES_MAX, CertificateFiles, read_pem
+from facechain.node.keys.owner_only_files import read_private_file
 
 if TYPE_CHECKING:
-    from ...media.marks.certificates import Certificates
+    from facechain.media.marks.certificates import Certificates
+
     from .config import NodeConfig
 
 

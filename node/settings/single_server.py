@@ -19,11 +19,12 @@ from typing import Final, Self
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...consensus.base.signing import LedgerKey
-from ...media.files.atomic_write import sync_folder, write_file
-from ...media.files.locks import FOLDER_FLAGS, acquire
-from ...media.files.synced import make_folders, sync_files
-from ..keys.keystore import Keystore, KeystoreError
+from facechain.consensus.base.signing import LedgerKey
+from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.media.files.locks import FOLDER_FLAGS, acquire
+from facechain.media.files.synced import make_folders, sync_files
+from facechain.node.keys.keystore import Keystore, KeystoreError
+
 from .config import SETTINGS, NodeConfig, SettingsError, render_config
 from .data_dir import PRIVATE_MODE, DataDir, DataDirError
 from .genesis_file import GenesisDocument, read_document, write_document

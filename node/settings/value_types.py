@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 from urllib.parse import urlsplit
 
-from ...media.dataset.link import is_public_address
+from facechain.media.dataset.link import is_public_address
 
 PORT_MAX: Final = 65_535
 PEER_PORT: Final = 7440
@@ -310,8 +310,8 @@ def _public_address(text: str) -> str:
 
 def _key_name(text: str) -> str:
     """Return a key's display name in the form that the chain accepts. It may be empty."""
-    from ...consensus.audit.key_names import with_name  # noqa: PLC0415 - few settings files have a name
-    from ...consensus.base.errors import DecodeError  # noqa: PLC0415 - as above
+    from facechain.consensus.audit.key_names import with_name  # noqa: PLC0415 - few settings files have a name
+    from facechain.consensus.base.errors import DecodeError  # noqa: PLC0415 - as above
 
     name = unicodedata.normalize("NFKC", " ".join(text.split()))
     try:

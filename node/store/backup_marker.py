@@ -14,8 +14,9 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.exit_codes import ExitCode
-from ...media.files.atomic_write import Durability, write_file
+from facechain.consensus.base.exit_codes import ExitCode
+from facechain.media.files.atomic_write import Durability, write_file
+
 from .errors import StoreError
 
 FORMAT: Final = "facechain-backup-1"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from ...consensus.base.exit_codes import CodedError, ExitCode
+from facechain.consensus.base.exit_codes import CodedError, ExitCode
 
 INTACT: Final = "intact data"
 """The value to pass as `expected` to an error about damaged data, if no particular content was expected.

@@ -11,10 +11,11 @@ import weakref
 from pathlib import Path
 from typing import Final, Self
 
-from ...media.files.locks import FILE_FLAGS
-from ...media.system.file_access import open_descriptor
-from ...media.system.file_locks import lock
-from ...media.system.processes import call_in_forked_children
+from facechain.media.files.locks import FILE_FLAGS
+from facechain.media.system.file_access import open_descriptor
+from facechain.media.system.file_locks import lock
+from facechain.media.system.processes import call_in_forked_children
+
 from .errors import StoreError, StoreLocked
 
 LOCK_NAME: Final = "instance.lock"

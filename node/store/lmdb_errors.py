@@ -12,7 +12,8 @@ from typing import Final
 
 import lmdb
 
-from ...media.system.resources import file_bytes_max
+from facechain.media.system.resources import file_bytes_max
+
 from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file_check import DATA_NAME
 

@@ -17,9 +17,10 @@ from typing import Final, TypeVar
 
 import lmdb
 
-from ...media.files.atomic_write import staged
-from ...media.files.synced import make_folders
-from ...media.system.new_file_owner import creating_files
+from facechain.media.files.atomic_write import staged
+from facechain.media.files.synced import make_folders
+from facechain.media.system.new_file_owner import creating_files
+
 from .backup_marker import release_backup
 from .errors import StoreError, StoreFull, StoreSchema
 from .instance_lock import InstanceLock

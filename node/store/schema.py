@@ -9,7 +9,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from ...consensus.base.kv import Bucket
+from facechain.consensus.base.kv import Bucket
+
 from .errors import StoreMisuse
 
 SCHEMA_VERSION: Final = 2

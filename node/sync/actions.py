@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ...consensus.block import Block
-from ...consensus.statement import Statement
-from ..wire.messages import Message
+from facechain.consensus.block import Block
+from facechain.consensus.statement import Statement
+from facechain.node.wire.messages import Message
 
 PeerId = int
 """Identifies one peer connection. Ids are never reused while the process runs."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from ...consensus.chain import HeaderNode
+from facechain.consensus.chain import HeaderNode
+
 from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer
 
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.block import Block, Body, SealedHeader, body_root
-from ...consensus.statement import Statement
-from ...consensus.validation import check_payload_hash
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.block import Block, Body, SealedHeader, body_root
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_payload_hash
 
 StatementByLeaf = Callable[[bytes], Statement | None]
 """A function that finds a statement in the mempool or recent blocks by its Merkle leaf hash, or returns None."""

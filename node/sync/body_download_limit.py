@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from typing import Final
 
-from ..wire.limits import CHUNK_BYTES
+from facechain.node.wire.limits import CHUNK_BYTES
+
 from .body_assembly import BodyAssembly
 
 UNKNOWN_BODY_BYTES: Final = CHUNK_BYTES

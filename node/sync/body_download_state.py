@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import Generic, TypeVar
 
-from ...consensus.block import SealedHeader
+from facechain.consensus.block import SealedHeader
+
 from .actions import PeerId
 from .body_assembly import BodyAssembly
 

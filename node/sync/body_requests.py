@@ -13,10 +13,11 @@ from heapq import nsmallest
 from itertools import tee
 from typing import Final
 
-from ...consensus.block import EMPTY_BODY, Block, SealedHeader
-from ...consensus.chain import HeaderNode
-from ..wire.limits import MAX_INVENTORY
-from ..wire.messages import GetBody, GetLeaves, GetStatements
+from facechain.consensus.block import EMPTY_BODY, Block, SealedHeader
+from facechain.consensus.chain import HeaderNode
+from facechain.node.wire.limits import MAX_INVENTORY
+from facechain.node.wire.messages import GetBody, GetLeaves, GetStatements
+
 from .actions import Action, BlockReady, PeerId, Send
 from .bodies_to_download import ChainPath, ChainPaths
 from .body_assembly import BodyAssembly

@@ -9,10 +9,11 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ...consensus.block import Block
-from ..wire.limits import MAX_BODY_LEAVES
-from ..wire.messages import BodyChunk, GetBody, GetLeaves, Leaves, Missing, NotFound
-from ..wire.reply_packing import cut_body_chunk
+from facechain.consensus.block import Block
+from facechain.node.wire.limits import MAX_BODY_LEAVES
+from facechain.node.wire.messages import BodyChunk, GetBody, GetLeaves, Leaves, Missing, NotFound
+from facechain.node.wire.reply_packing import cut_body_chunk
+
 from .actions import Action, PeerId, Punish, Send
 
 SERVED_BYTES_MAX = 48 * 2**20

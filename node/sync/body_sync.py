@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ...consensus.base.errors import DecodeError, RuleViolation
-from ...consensus.block import SealedHeader
-from ...consensus.chain import HeaderNode
-from ...consensus.statement import Statement
-from ..wire.messages import AnnounceBlock, BodyChunk, Leaves, Missing, NotFound
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.statement import Statement
+from facechain.node.wire.messages import AnnounceBlock, BodyChunk, Leaves, Missing, NotFound
+
 from .actions import Action, PeerId, Punish
 from .body_assembly import BodyAssembly, StatementByLeaf
 from .body_download_state import Download

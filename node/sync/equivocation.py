@@ -20,11 +20,11 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
-from ...consensus.chain import HeaderNode
-from ...consensus.enums_and_permissions import Kind
-from ...consensus.statement import Statement
-from ..bounded_dict import put_bounded
-from ..wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS, MAX_STATEMENTS_SEEN
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.statement import Statement
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS, MAX_STATEMENTS_SEEN
 
 
 class EquivocationKind(StrEnum):

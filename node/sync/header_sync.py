@@ -14,11 +14,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation, Temporary
-from ...consensus.block import SealedHeader
-from ...consensus.chain import HeaderNode
-from ..wire.limits import MAX_HEADERS
-from ..wire.messages import GetHeaders, Headers
+from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleViolation, Temporary
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.chain import HeaderNode
+from facechain.node.wire.limits import MAX_HEADERS
+from facechain.node.wire.messages import GetHeaders, Headers
+
 from .actions import Action, DropPeer, PeerId, Punish, Send
 from .equivocation import Equivocations
 from .limits_and_peer_state import ChainPort, SyncLimits, SyncPeer, penalty_for

@@ -13,17 +13,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import sha256
-from ..wire.length_prefixed_files import split_objects
-from ..wire.limits import (
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.node.wire.length_prefixed_files import split_objects
+from facechain.node.wire.limits import (
     FILE_PEERS_ASKED,
     MAX_FILE_BYTES,
     MAX_FILE_CHUNK_BYTES,
     MAX_FILE_REQUESTS,
     MAX_FILES_ASKED,
 )
-from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+
 from .actions import Action, PeerId, Punish, Send
 from .partial_files import PartialFile, PartialFiles
 from .request_timeouts import ReplyClock

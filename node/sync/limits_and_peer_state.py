@@ -7,11 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from ...consensus.base.errors import ConsensusError, RuleViolation
-from ...consensus.block import Block, SealedHeader
-from ...consensus.chain import BlockTree, HeaderNode
-from ..bounded_dict import put_bounded
-from ..wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES
+from facechain.consensus.base.errors import ConsensusError, RuleViolation
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.chain import BlockTree, HeaderNode
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES
+
 from .actions import Action, DropPeer, PeerId, Punish
 from .body_download_state import Download
 from .low_work_header_check import Presync

@@ -19,16 +19,16 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from ...consensus.base.errors import RuleViolation
-from ...consensus.base.hashing import sha256
-from ...consensus.block import SealedHeader
-from ...consensus.header_tree_node import HeaderNode, child_node, context_headers, header_context
-from ...consensus.params import Params, Retarget
-from ...consensus.proof_of_work import bits_to_target, block_work, meets_target
-from ...consensus.retarget import fixed_bits
-from ...consensus.upgrade import SUPPORTED_VERSIONS
-from ...consensus.validation import check_header, check_time
-from ..wire.limits import MAX_PRESYNC_BITS, MAX_PRESYNC_HEADERS
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.header_tree_node import HeaderNode, child_node, context_headers, header_context
+from facechain.consensus.params import Params, Retarget
+from facechain.consensus.proof_of_work import bits_to_target, block_work, meets_target
+from facechain.consensus.retarget import fixed_bits
+from facechain.consensus.upgrade import SUPPORTED_VERSIONS
+from facechain.consensus.validation import check_header, check_time
+from facechain.node.wire.limits import MAX_PRESYNC_BITS, MAX_PRESYNC_HEADERS
 
 SALT_BYTES: Final = 32
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ..bounded_dict import put_bounded
+from facechain.node.bounded_dict import put_bounded
+
 from .actions import PeerId
 
 PARTS_MAX: Final = 8

@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.hashing import HASH_BYTES
-from ...consensus.block import SEALED_HEADER_BYTES
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.block import SEALED_HEADER_BYTES
 
 
 def leaves_bytes(leaves: int) -> int:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from ..wire.limits import LOWEST_BYTES_PER_SECOND, MAX_FRAME_BYTES
+from facechain.node.wire.limits import LOWEST_BYTES_PER_SECOND, MAX_FRAME_BYTES
 
 SHARED_LINE_SECONDS: Final = 120.0
 """If two peers are slow, the cause is probably this node's own line. It then waits so long before it asks twice."""

@@ -27,13 +27,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation
-from ...consensus.statement import Statement
-from ...consensus.validation import check_payload_hash
-from ..bounded_dict import put_bounded
-from ..wire.limits import MAX_INVENTORY
-from ..wire.messages import GetStatements, Inventory, Missing, NotFound
-from ..wire.reply_packing import cut_statements
+from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleViolation
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import check_payload_hash
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.wire.limits import MAX_INVENTORY
+from facechain.node.wire.messages import GetStatements, Inventory, Missing, NotFound
+from facechain.node.wire.reply_packing import cut_statements
+
 from .actions import Action, DropPeer, PeerId, Punish, Send, StatementReceived
 from .body_assembly import StatementByLeaf
 from .relay_counts import RelayCounts

@@ -11,7 +11,8 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ...consensus.chain import HeaderNode
+from facechain.consensus.chain import HeaderNode
+
 from .bodies_to_download import ChainPaths
 from .limits_and_peer_state import SyncPeer
 

@@ -25,12 +25,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from ...consensus.base.errors import RuleViolation, Temporary
-from ...consensus.block import Block, SealedHeader
-from ...consensus.chain import HeaderNode
-from ...consensus.statement import Statement
-from ..wire.limits import MAX_BODY_LEAVES
-from ..wire.messages import (
+from facechain.consensus.base.errors import RuleViolation, Temporary
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.chain import HeaderNode
+from facechain.consensus.statement import Statement
+from facechain.node.wire.limits import MAX_BODY_LEAVES
+from facechain.node.wire.messages import (
     BY_TYPE,
     AnnounceBlock,
     BodyChunk,
@@ -42,6 +42,7 @@ from ..wire.messages import (
     SendAnnouncements,
     Status,
 )
+
 from .actions import Action, DropPeer, PeerId, Send
 from .body_assembly import StatementByLeaf
 from .body_serving import ServedBodies

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import Any, Final, cast
 
-from ...consensus.base.encoding import MAX_ITEMS_DEFAULT, pack, unpack
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.encoding import MAX_ITEMS_DEFAULT, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+
 from .errors import DisconnectReason, PeerFault
 from .fields import fields_of, put_fields, take_fields
 from .limits import MAX_DETAIL_BYTES, MAX_REASON_BYTES

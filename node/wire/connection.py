@@ -21,7 +21,8 @@ from typing import Final, Self
 import aiohttp
 from aiohttp import WSCloseCode, WSMsgType, web
 
-from ...media.system.tcp_progress import tcp_progress
+from facechain.media.system.tcp_progress import tcp_progress
+
 from .codec import disconnect_frame
 from .deadline import Deadline
 from .errors import ConnectionClosed, DisconnectReason, PeerFault, PeerTimeout, WireError

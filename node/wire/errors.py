@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Self
 
-from ...consensus.base.exit_codes import ExitCode, ReportedError
+from facechain.consensus.base.exit_codes import ExitCode, ReportedError
 
 
 class DisconnectReason(StrEnum):

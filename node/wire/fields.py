@@ -11,8 +11,17 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Protocol, get_type_hints
 
-from ...consensus.base.encoding import as_array, as_bool, as_bytes, as_list, as_text, as_uint, split_fixed
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.encoding import (
+    as_array,
+    as_bool,
+    as_bytes,
+    as_list,
+    as_text,
+    as_uint,
+    split_fixed,
+)
+from facechain.consensus.base.errors import DecodeError
+
 from .limits import HASH_BYTES
 
 _LENGTH_BYTES = 5

@@ -19,9 +19,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import sha256
-from ...consensus.base.signing import NodeKey, Purpose, verify_signature
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import NodeKey, Purpose, verify_signature
+
 from .codec import decode, disconnect_frame, encode
 from .errors import (
     AlreadyConnected,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 
 LENGTH_BYTES: Final = 4
 

@@ -13,7 +13,8 @@ from enum import IntEnum, IntFlag, StrEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+
 from . import limits
 from .fields import (
     U16,

@@ -13,7 +13,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+
 from .codec import decode_fields, encode, frame_spec
 from .errors import DisconnectReason, PeerFault
 from .handshake import PROTOCOL_VERSIONS

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...media.system.tcp_progress import TcpProgress
+from facechain.media.system.tcp_progress import TcpProgress
 
 PAUSE_SECONDS_MAX: Final = 20.0
 """The most time that a transfer can earn in advance, and so the longest pause in one."""

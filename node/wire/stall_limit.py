@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
-from ...media.system.tcp_progress import tcp_progress
+from facechain.media.system.tcp_progress import tcp_progress
 
 LOWEST_BYTES_PER_SECOND: Final = 2_048
 """A transfer earns one second for this many bytes."""

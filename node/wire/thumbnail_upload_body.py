@@ -10,9 +10,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from ...consensus.base.errors import DecodeError
-from ...consensus.base.hashing import HASH_BYTES, tagged_hash
-from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES, tagged_hash
+from facechain.consensus.base.signing import LedgerKey, Purpose, verify_signature
+
 from .length_prefixed_files import join_objects, split_objects
 
 REFERENCES_MAX: Final = 64

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from ...consensus.base.hashing import sha256
-from ...media.files.atomic_write import write_file
-from ...media.files.permissions import describe_open, make_private
+from facechain.consensus.base.hashing import sha256
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.permissions import describe_open, make_private
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """File in the data directory with both the TLS private key and the certificate, so that they always match."""

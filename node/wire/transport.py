@@ -23,7 +23,8 @@ import aiohttp
 from aiohttp import WSMsgType, web
 from yarl import URL
 
-from ...consensus.base.hashing import sha256
+from facechain.consensus.base.hashing import sha256
+
 from .address_groups import host_and_port
 from .codec import disconnect_frame
 from .connection import MAX_WEBSOCKET_BYTES, PeerConnection, WebSocket

@@ -21,8 +21,8 @@ from opacus.accountants.analysis.gdp import delta_eps_mu, eps_from_mu
 from opacus.accountants.utils import get_noise_multiplier
 from scipy.optimize import brentq
 
-from ...errors import PrivacyError
-from ...model.config import MAX_NOISE, PrivacyConfig
+from facechain.gan.errors import PrivacyError
+from facechain.gan.model.config import MAX_NOISE, PrivacyConfig
 
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
 ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"

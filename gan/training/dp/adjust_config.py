@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ...errors import ConfigError
-from ...model.config import Family, LossConfig, LossKind, TrainingConfig
+from facechain.gan.errors import ConfigError
+from facechain.gan.model.config import Family, LossConfig, LossKind, TrainingConfig
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from ....consensus.audit.privacy_claims import NOT_COVERED, epsilon_warning
-from ...data.datasets import FaceSet
-from ...data.identities import PeopleRule, PeopleSource
-from ...data.person_folders import guess_warning
-from ...model.config import PrivacyUnit
+from facechain.consensus.audit.privacy_claims import NOT_COVERED, epsilon_warning
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.data.identities import PeopleRule, PeopleSource
+from facechain.gan.data.person_folders import guess_warning
+from facechain.gan.model.config import PrivacyUnit
 
 PEOPLE: Final = "dp_people"
 """Name of the field in a training run's provenance record that says how people were identified.

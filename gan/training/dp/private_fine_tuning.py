@@ -15,12 +15,19 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
-from ....consensus.audit.privacy_claims import DRAWS, NOT_COVERED, PER_RECORD, PRIVATE_CHOICES, PUBLIC_DATA
-from ...data.datasets import FaceSet
-from ...device import Device
-from ...errors import PrivacyError
-from ...model.config import TrainingConfig
-from ..fine_tune_on_feature_sums import SENSITIVITY, AdaptingTrainer
+from facechain.consensus.audit.privacy_claims import (
+    DRAWS,
+    NOT_COVERED,
+    PER_RECORD,
+    PRIVATE_CHOICES,
+    PUBLIC_DATA,
+)
+from facechain.gan.data.datasets import FaceSet
+from facechain.gan.device import Device
+from facechain.gan.errors import PrivacyError
+from facechain.gan.model.config import TrainingConfig
+from facechain.gan.training.fine_tune_on_feature_sums import SENSITIVITY, AdaptingTrainer
+
 from .accounting import ANALYTIC_ACCOUNTANT, check_delta, single_release_epsilon, single_release_noise
 from .adjust_config import check_recipe
 from .secret_noise import Secret, require_secret

@@ -25,9 +25,9 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from numpy.typing import NDArray
 from torch import Tensor
 
-from ....media.files.atomic_write import write_file
-from ....media.files.synced import make_folders
-from ...errors import PrivacyError
+from facechain.gan.errors import PrivacyError
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.synced import make_folders
 
 FOLDER = "secret"
 KEY_FILE = "noise.key"

@@ -22,14 +22,21 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from ....consensus.audit.privacy_claims import BY_POSITION, DRAWS, NOT_COVERED, PER_RECORD, PRIVATE_CHOICES
-from ...data.datasets import HALF_RANGE, FaceSet
-from ...device import Device
-from ...errors import CheckpointError, ConfigError, PrivacyError
-from ...model.checkpoints import newest_state
-from ...model.config import PrivacyUnit, TrainingConfig
-from ..distributed import ProcessGroup
-from ..step import FLIPPED, Trainer, derive, shifted
+from facechain.consensus.audit.privacy_claims import (
+    BY_POSITION,
+    DRAWS,
+    NOT_COVERED,
+    PER_RECORD,
+    PRIVATE_CHOICES,
+)
+from facechain.gan.data.datasets import HALF_RANGE, FaceSet
+from facechain.gan.device import Device
+from facechain.gan.errors import CheckpointError, ConfigError, PrivacyError
+from facechain.gan.model.checkpoints import newest_state
+from facechain.gan.model.config import PrivacyUnit, TrainingConfig
+from facechain.gan.training.distributed import ProcessGroup
+from facechain.gan.training.step import FLIPPED, Trainer, derive, shifted
+
 from .accounting import ACCOUNTANT, Mechanism, check_delta, least_noise, sample_rate, spending, steps_within
 from .adjust_config import check_recipe
 from .clipping import clipped_sum

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from PIL import Image
 
-from ...errors import ConfigError
-from ...formats.identification import AVIF, IMAGE_SUFFIXES, JPEG, PNG, WEBP, Format
-from ...pixels.full_depth_frame import OPAQUE, flatten
-from ..alignment import Box, Placement
-from ..detection.candidates import SCALE_MIN
+from facechain.media.anonymization.alignment import Box, Placement
+from facechain.media.anonymization.detection.candidates import SCALE_MIN
+from facechain.media.errors import ConfigError
+from facechain.media.formats.identification import AVIF, IMAGE_SUFFIXES, JPEG, PNG, WEBP, Format
+from facechain.media.pixels.full_depth_frame import OPAQUE, flatten
 
 if TYPE_CHECKING:
-    from ...files.image_finder import FoundImage
-    from ..detection import Face, Findings
-    from ..strip_metadata import BareImage
+    from facechain.media.anonymization.detection import Face, Findings
+    from facechain.media.anonymization.strip_metadata import BareImage
+    from facechain.media.files.image_finder import FoundImage
 
 Size = tuple[int, int]
 """A width and a height in pixels."""

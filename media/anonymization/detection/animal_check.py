@@ -13,8 +13,9 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..alignment import Array
-from ..crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.alignment import Array
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+
 from .candidates import CERTAIN_CONFIDENCE, FaceCandidate
 
 CLOSE_UP: Final = 0.8

@@ -9,8 +9,9 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ...errors import ConfigError
-from ..alignment import Array
+from facechain.media.anonymization.alignment import Array
+from facechain.media.errors import ConfigError
+
 from .candidates import COVER_CONFIDENCE, NO_RECHECK_CONFIDENCE
 
 FILE_BYTES_MAX: Final = 2**24

@@ -14,10 +14,11 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..alignment import Array, Box, enclosing, union
-from ..cover_reasons import FillReason
-from ..credit_and_panorama_metadata import PANORAMA_SIZES, Projection
-from ..crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.alignment import Array, Box, enclosing, union
+from facechain.media.anonymization.cover_reasons import FillReason
+from facechain.media.anonymization.credit_and_panorama_metadata import PANORAMA_SIZES, Projection
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+
 from .detector_interface import Face, Findings
 from .search import FaceSearch
 

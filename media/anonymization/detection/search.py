@@ -19,10 +19,11 @@ from typing import Final
 
 import cv2
 
-from ..alignment import LANDMARKS, Array, Box, Placement, enclosing
-from ..cover_reasons import FillReason
-from ..crop_geometry_and_attributes import SIDE
-from ..new_face_checks import Network
+from facechain.media.anonymization.alignment import LANDMARKS, Array, Box, Placement, enclosing
+from facechain.media.anonymization.cover_reasons import FillReason
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.new_face_checks import Network
+
 from .animal_check import is_person, underrated_by
 from .candidates import (
     BOX_HEIGHT,

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from ...pixels.limits import ImageRejected
-from ..alignment import Array, Placement
-from ..crop_geometry_and_attributes import SIDE
+from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.anonymization.crop_geometry_and_attributes import SIDE
+from facechain.media.pixels.limits import ImageRejected
+
 from .crop_alignment_check import fits_framing
 from .detector_interface import Detector, Face, Findings
 

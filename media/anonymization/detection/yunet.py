@@ -13,12 +13,13 @@ import cv2
 import numpy as np
 import platformdirs
 
-from ...errors import ConfigError, MissingPackageError
-from ...files.atomic_write import write_file
-from ...files.hub_download import download_once
-from ...onnx_network import OnnxNetwork
-from ...system.install_hints import install_hint
-from ..alignment import Array
+from facechain.media.anonymization.alignment import Array
+from facechain.media.errors import ConfigError, MissingPackageError
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.hub_download import download_once
+from facechain.media.onnx_network import OnnxNetwork
+from facechain.media.system.install_hints import install_hint
+
 from .centerface import CenterFace
 from .search import FaceSearch, Sensitivity
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from typing import Any, Final
 
-from ...workers.worker_pool import WorkerDiedError, WorkerStartError
+from facechain.media.workers.worker_pool import WorkerDiedError, WorkerStartError
+
 from .worker import PhotographWorker
 
 POLL_SECONDS: Final = 1

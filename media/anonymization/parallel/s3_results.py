@@ -12,16 +12,22 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final
 
-from ....consensus.base.hashing import sha256
-from ...errors import FileRejected
-from ...files.file_sources import Source
-from ...files.image_finder import FoundImage
-from ...files.result_folder import RESULT_GROWTH_MAX
-from ...files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
-from ...files.temporary import temporary_folder
-from ...formats.identification import MAX_FILE_BYTES, format_of
-from ..anonymization_json import RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, AnonymizationMethod, ResultEntry
-from ..output_listings import LISTINGS, RecordedFolder, not_empty_error
+from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.anonymization_json import (
+    RECORD_BYTES_MAX,
+    RECORD_FILE,
+    SHEET_FILE,
+    AnonymizationMethod,
+    ResultEntry,
+)
+from facechain.media.anonymization.output_listings import LISTINGS, RecordedFolder, not_empty_error
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_sources import Source
+from facechain.media.files.image_finder import FoundImage
+from facechain.media.files.result_folder import RESULT_GROWTH_MAX
+from facechain.media.files.s3_folders import CONNECTIONS, KEY_BYTES_MAX, S3Path, S3Source
+from facechain.media.files.temporary import temporary_folder
+from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
 
 UPLOAD_SECONDS: Final = 2
 """The shortest time between two uploads. A killed run loses the results since the last one."""

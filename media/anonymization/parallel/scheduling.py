@@ -16,17 +16,23 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, TypeAlias
 
-from ...errors import ConfigError, ExplainedError
-from ...files.image_finder import FoundImage
-from ...pixels.frames import decoding, open_checked
-from ...pixels.limits import ImageRejected, check_container
-from ...system.resources import usable_cores, usable_memory_bytes
-from ...workers.memory_budget import MemoryBudget
-from ...workers.python_process import can_start
-from ...workers.ray_cluster import cluster_cores, connected
-from ...workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
-from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, PhotographJob, draw_photograph
-from ..detection import FaceSearch
+from facechain.media.anonymization.anonymize_review_and_mark import (
+    Anonymizer,
+    FinishedPhotograph,
+    PhotographJob,
+    draw_photograph,
+)
+from facechain.media.anonymization.detection import FaceSearch
+from facechain.media.errors import ConfigError, ExplainedError
+from facechain.media.files.image_finder import FoundImage
+from facechain.media.pixels.frames import decoding, open_checked
+from facechain.media.pixels.limits import ImageRejected, check_container
+from facechain.media.system.resources import usable_cores, usable_memory_bytes
+from facechain.media.workers.memory_budget import MemoryBudget
+from facechain.media.workers.python_process import can_start
+from facechain.media.workers.ray_cluster import cluster_cores, connected
+from facechain.media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError
+
 from .ray_workers import RayWorkers
 from .worker import local_workers, raising_memory_error, read_answer
 

@@ -14,12 +14,16 @@ from typing import Final
 
 import cv2
 
-from ....consensus.base.exit_codes import ReportedError
-from ...onnx_network import OnnxNetwork
-from ...system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
-from ...workers.python_process import worker_program
-from ...workers.worker_pool import WorkerPool, WorkerStartError, serve
-from ..anonymize_review_and_mark import Anonymizer, FinishedPhotograph, draw_photograph
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.anonymization.anonymize_review_and_mark import (
+    Anonymizer,
+    FinishedPhotograph,
+    draw_photograph,
+)
+from facechain.media.onnx_network import OnnxNetwork
+from facechain.media.system.resources import KEEP_FREED_MEMORY, prefer_for_oom_kill, set_malloc_options
+from facechain.media.workers.python_process import worker_program
+from facechain.media.workers.worker_pool import WorkerPool, WorkerStartError, serve
 
 PROGRAM: Final = worker_program(__name__)
 

@@ -13,12 +13,12 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ...formats.identification import JPEG
-from ..alignment import Array, Box, clipped, within
-from ..anonymization_json import ResultEntry
-from ..conversion.output_options import Size, converted, scaled_box
-from ..match_result_to_original import shows_original
-from ..strip_metadata import BareImage
+from facechain.media.anonymization.alignment import Array, Box, clipped, within
+from facechain.media.anonymization.anonymization_json import ResultEntry
+from facechain.media.anonymization.conversion.output_options import Size, converted, scaled_box
+from facechain.media.anonymization.match_result_to_original import shows_original
+from facechain.media.anonymization.strip_metadata import BareImage
+from facechain.media.formats.identification import JPEG
 
 TURNS: Final = 8
 """The number of ways to rotate and mirror an image. A copy is often turned, because it has lost its EXIF."""

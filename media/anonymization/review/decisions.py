@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from ....consensus.base.hashing import sha256
-from ...errors import FileRejected
-from ...files.text_decoding import json_advice, unreadable_byte
-from ..alignment import Box
-from ..conversion.output_options import Size, scaled_box
-from ..replacement import AGES, SEXES, Action
+from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.alignment import Box
+from facechain.media.anonymization.conversion.output_options import Size, scaled_box
+from facechain.media.anonymization.replacement import AGES, SEXES, Action
+from facechain.media.errors import FileRejected
+from facechain.media.files.text_decoding import json_advice, unreadable_byte
 
 FORMAT: Final = "facechain-decisions-1"
 DROP: Final = "drop"

@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ..alignment import Box
-from ..anonymization_json import ResultEntry
-from ..conversion.output_options import Size, scaled_box
-from ..replacement import Action
+from facechain.media.anonymization.alignment import Box
+from facechain.media.anonymization.anonymization_json import ResultEntry
+from facechain.media.anonymization.conversion.output_options import Size, scaled_box
+from facechain.media.anonymization.replacement import Action
+
 from .apply_decisions import Area, AreaKind, decided_areas, matching_areas
 from .decisions import Decision, PhotographDecisions
 

@@ -16,12 +16,13 @@ from typing import Any, Final
 import cv2
 import numpy as np
 
-from ...pixels.full_depth_frame import OPAQUE
-from ..alignment import Array, Box, clipped, within
-from ..face_covers import SOFT_RIM
-from ..match_result_to_original import FACE_MARGIN
-from ..replacement import CoveredFace, Treatment
-from ..strip_metadata import BareImage
+from facechain.media.anonymization.alignment import Array, Box, clipped, within
+from facechain.media.anonymization.face_covers import SOFT_RIM
+from facechain.media.anonymization.match_result_to_original import FACE_MARGIN
+from facechain.media.anonymization.replacement import CoveredFace, Treatment
+from facechain.media.anonymization.strip_metadata import BareImage
+from facechain.media.pixels.full_depth_frame import OPAQUE
+
 from .apply_decisions import Area
 
 CONTEXT: Final = 0.5

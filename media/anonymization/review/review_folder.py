@@ -15,13 +15,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.hashing import sha256
-from ...errors import ConfigError, ExplainedError
-from ...files.atomic_write import Durability, write_file
-from ...files.file_sources import read_path
-from ...files.s3_folders import S3Path
-from ...files.synced import make_folders, sync_tree
-from ..anonymization_json import RECORD_BYTES_MAX
+from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.anonymization_json import RECORD_BYTES_MAX
+from facechain.media.errors import ConfigError, ExplainedError
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.file_sources import read_path
+from facechain.media.files.s3_folders import S3Path
+from facechain.media.files.synced import make_folders, sync_tree
+
 from .decisions import PhotographDecisions, decode_decisions, encode_decisions
 from .result_state import ResultState
 

@@ -12,8 +12,9 @@ from typing import Final
 import cv2
 import numpy as np
 
-from ..alignment import Array
-from ..crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
+from facechain.media.anonymization.alignment import Array
+from facechain.media.anonymization.crop_geometry_and_attributes import PADDED_SIDE, POSE, SKIN, TONE, YAW
+
 from .outline import ANGLES, CENTRE, DARK_OFFSET, depth_in, points_of, sample, skin_zone, smoothed
 
 RIM: Final = 0.9

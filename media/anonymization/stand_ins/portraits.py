@@ -17,13 +17,10 @@ from typing import TYPE_CHECKING, Final
 import cv2
 import numpy as np
 
-from ....consensus.base.hashing import sha256
-from ...errors import ConfigError, ExplainedError
-from ...files.image_finder import open_images
-from ...pixels.limits import ImageRejected
-from ..alignment import Array, Placement
-from ..anonymization_json import STAND_INS_MAX, stand_ins_digest
-from ..crop_geometry_and_attributes import (
+from facechain.consensus.base.hashing import sha256
+from facechain.media.anonymization.alignment import Array, Placement
+from facechain.media.anonymization.anonymization_json import STAND_INS_MAX, stand_ins_digest
+from facechain.media.anonymization.crop_geometry_and_attributes import (
     AGE,
     AGE_GROUPS,
     CONTEXT,
@@ -36,14 +33,18 @@ from ..crop_geometry_and_attributes import (
     YAW,
     mirrored,
 )
-from ..painter import shipped_painter
-from ..strip_metadata import read_bare
+from facechain.media.anonymization.painter import shipped_painter
+from facechain.media.anonymization.strip_metadata import read_bare
+from facechain.media.errors import ConfigError, ExplainedError
+from facechain.media.files.image_finder import open_images
+from facechain.media.pixels.limits import ImageRejected
+
 from .fitting import fit_face
 from .outline import ANGLES, DARK_OFFSET, find_outline
 
 if TYPE_CHECKING:
-    from ..detection import Detector
-    from ..painter import FacePainter
+    from facechain.media.anonymization.detection import Detector
+    from facechain.media.anonymization.painter import FacePainter
 
 DIFFERENT_FACES_MIN: Final = 20
 STORED_DETAIL: Final = 10

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ..model_record import ModelRecord
+from facechain.media.dataset.model_record import ModelRecord
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

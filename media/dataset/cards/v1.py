@@ -6,7 +6,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from ..model_facts import ModelFacts
+from facechain.media.dataset.model_facts import ModelFacts
+
 from .v2 import PORTRAITS, Wording2
 
 _SKIN: Final = (

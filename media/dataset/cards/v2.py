@@ -9,22 +9,23 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from ....consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
-from ....consensus.base.hashing import sha256
-from ....consensus.base.unicode_versions import NEWEST, is_digit, is_printable
-from ...marks.generator_model import VERSION_DETAIL, model_label
-from ...portraits.options import ATTRIBUTES
-from ...portraits.recipe import PORTRAITS_SHA256
-from ..croissant import Description
-from ..layout import IMAGES, METADATA_FILE, PROOF_FILE
-from ..model_facts import ModelFacts
-from ..people import PERSON, PERSON_ID
-from ..table import CLUSTER, FILE_NAME
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.unicode_versions import NEWEST, is_digit, is_printable
+from facechain.media.dataset.croissant import Description
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE
+from facechain.media.dataset.model_facts import ModelFacts
+from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.table import CLUSTER, FILE_NAME
+from facechain.media.marks.generator_model import VERSION_DETAIL, model_label
+from facechain.media.portraits.options import ATTRIBUTES
+from facechain.media.portraits.recipe import PORTRAITS_SHA256
 
 if TYPE_CHECKING:
-    from ..model_record import ModelRecord
-    from ..registration_file import FolderRegistration
-    from ..table_summary import TableSummary
+    from facechain.media.dataset.model_record import ModelRecord
+    from facechain.media.dataset.registration_file import FolderRegistration
+    from facechain.media.dataset.table_summary import TableSummary
+
     from .contents import CardContents
 
 NO_LICENSE: Final = "Not stated. Ask the author before you use the images."

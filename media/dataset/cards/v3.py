@@ -7,15 +7,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from ....consensus.audit.model_terms import CELEBA_GENERATORS, FROM_PORTRAITS_TERMS, trained_from
-from ....consensus.base.unicode_versions import is_control
-from ...marks.generator_model import VERSION_DETAIL, distinct_name, model_label
-from ..model_facts import ModelFacts
-from ..model_privacy import privacy_rows
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, FROM_PORTRAITS_TERMS, trained_from
+from facechain.consensus.base.unicode_versions import is_control
+from facechain.media.dataset.model_facts import ModelFacts
+from facechain.media.dataset.model_privacy import privacy_rows
+from facechain.media.marks.generator_model import VERSION_DETAIL, distinct_name, model_label
+
 from . import v2
 
 if TYPE_CHECKING:
-    from ..model_record import ModelRecord
+    from facechain.media.dataset.model_record import ModelRecord
+
     from .contents import CardContents
 
 INSTALL_STEPS: Final = (

@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ...formats.identification import JPEG, format_of
-from ...metadata.blocks import MetadataKind, find_blocks
-from ...metadata.exif import exif_texts
-from ...metadata.xmp import read_property
+from facechain.media.formats.identification import JPEG, format_of
+from facechain.media.metadata.blocks import MetadataKind, find_blocks
+from facechain.media.metadata.exif import exif_texts
+from facechain.media.metadata.xmp import read_property
+
 from .fact_types import Label
 
 AUTOMATIC1111: Final = "AUTOMATIC1111 or a fork"

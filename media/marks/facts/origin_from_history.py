@@ -20,10 +20,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from ....consensus.base.errors import DecodeError
-from ..generator_model import DISCLOSURE, model_label
-from ..manifest_parser import ACTIONS, maps_in
-from ..source_type_reader import term_of
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.marks.generator_model import DISCLOSURE, model_label
+from facechain.media.marks.manifest_parser import ACTIONS, maps_in
+from facechain.media.marks.source_type_reader import term_of
+
 from .fact_types import ACTIVE, PARENT, ManifestFacts, Origin, Presence, Step
 
 STEPS_MAX: Final = 1000

@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ...metadata.xmp import Property
+from facechain.media.metadata.xmp import Property
+
 from .generator_labels import is_bare_label
 
 VALUE_CHARACTERS_MAX: Final = 1_000

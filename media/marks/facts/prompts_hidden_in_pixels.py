@@ -11,11 +11,11 @@ from typing import Final
 
 import numpy as np
 
-from ...formats.chunks import PNG_START, png_chunk
-from ...formats.identification import PNG, WEBP, format_of
-from ...pixels.frames import decoding, open_checked, read_frames
-from ...pixels.full_depth_frame import RGBA, Frame
-from ...pixels.pixel_hashing import ImageRejected, is_lossy
+from facechain.media.formats.chunks import PNG_START, png_chunk
+from facechain.media.formats.identification import PNG, WEBP, format_of
+from facechain.media.pixels.frames import decoding, open_checked, read_frames
+from facechain.media.pixels.full_depth_frame import RGBA, Frame
+from facechain.media.pixels.pixel_hashing import ImageRejected, is_lossy
 
 HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
 """The byte strings that start a text hidden in an image's pixels. Those that end in "comp" announce gzip."""

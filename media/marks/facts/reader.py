@@ -11,12 +11,13 @@ from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import Final
 
-from ....consensus.base.errors import DecodeError
-from ...errors import MarkError
-from ...metadata.blocks import find_packets
-from ...metadata.xmp import read_property
-from ..manifest_parser import embedded_stores, split_store
-from ..source_type_reader import read_source, term_of
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.errors import MarkError
+from facechain.media.marks.manifest_parser import embedded_stores, split_store
+from facechain.media.marks.source_type_reader import read_source, term_of
+from facechain.media.metadata.blocks import find_packets
+from facechain.media.metadata.xmp import read_property
+
 from .fact_types import FileFacts, Label, ManifestFacts, Presence
 from .generator_labels import STEALTH, read_labels, tool_of
 from .origin_from_history import facts_of, follow_chain, shorten_name

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from ...metadata import xmp
-from ...metadata.blocks import MetadataBlock, MetadataKind, find_blocks
-from ...metadata.exif import exif_texts
-from ...metadata.tiff import Tiff
+from facechain.media.metadata import xmp
+from facechain.media.metadata.blocks import MetadataBlock, MetadataKind, find_blocks
+from facechain.media.metadata.exif import exif_texts
+from facechain.media.metadata.tiff import Tiff
+
 from .generator_labels import EXIF_FIELDS_MAX, is_prompt_field, read_labels
 
 PROMPTS: Final = "prompts or workflows"

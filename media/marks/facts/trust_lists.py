@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ...errors import CertificateError
+from facechain.media.errors import CertificateError
 
 LIST_BYTES_MAX: Final = 2**22
 
@@ -43,7 +43,7 @@ def _load(files: Sequence[Path] | Path | None) -> bytes:
 
 
 def _load_file(path: Path) -> bytes:
-    from ..certificates import read_roots
+    from facechain.media.marks.certificates import read_roots
 
     try:
         with path.open("rb") as file:

@@ -10,11 +10,12 @@ from typing import Any, Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from ....consensus.base.errors import DecodeError
-from ...formats import jumbf
-from ...formats.cbor import read_cbor, read_cose
-from ..generator_model import DISCLOSURE
-from ..manifest_parser import ACTIONS, ASSERTION_BYTES_MAX, read_assertions
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.formats import jumbf
+from facechain.media.formats.cbor import read_cbor, read_cose
+from facechain.media.marks.generator_model import DISCLOSURE
+from facechain.media.marks.manifest_parser import ACTIONS, ASSERTION_BYTES_MAX, read_assertions
+
 from .fact_types import Step
 from .origin_from_history import METADATA, shorten_name
 

@@ -18,10 +18,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from ...errors import MarkError
-from ..c2pa_reader import C2paStore, open_context, read_bare_store, read_store
-from ..certificates import is_for_claims, is_issued_under
-from ..manifest_parser import maps_in, read_assertions, store_of
+from facechain.media.errors import MarkError
+from facechain.media.marks.c2pa_reader import C2paStore, open_context, read_bare_store, read_store
+from facechain.media.marks.certificates import is_for_claims, is_issued_under
+from facechain.media.marks.manifest_parser import maps_in, read_assertions, store_of
+
 from .fact_types import Certificate, ManifestFacts, Step, TimeStamp
 from .origin_from_history import facts_of, follow_chain, shorten_name
 from .trust_lists import TrustLists

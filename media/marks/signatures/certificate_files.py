@@ -7,10 +7,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.exit_codes import ReportedError
+from facechain.consensus.base.exit_codes import ReportedError
 
 if TYPE_CHECKING:
-    from ..certificates import Certificates
+    from facechain.media.marks.certificates import Certificates
 
 FILE_BYTES_MAX: Final = 2**20
 
@@ -44,7 +44,7 @@ class CertificateFiles:
 
     def read(self) -> tuple[Certificates, bytes | None]:
         """Return the certificate chain and the private key (PEM). Raise CertificateError or OSError if unusable."""
-        from ..certificates import read_certificates, read_key
+        from facechain.media.marks.certificates import read_certificates, read_key
 
         pem = read_pem(self._chain)
         certificates = read_certificates(pem, str(self._chain))

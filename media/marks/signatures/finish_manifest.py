@@ -21,10 +21,10 @@ from typing import Any, Final
 
 import cbor2
 
-from ...errors import SigningError
-from ...formats import chunks, jumbf
-from ...formats.identification import GIF, JPEG, PNG, format_of
-from ..manifest_parser import GIF_EXTENSION, SOFT_BINDING, find_store
+from facechain.media.errors import SigningError
+from facechain.media.formats import chunks, jumbf
+from facechain.media.formats.identification import GIF, JPEG, PNG, format_of
+from facechain.media.marks.manifest_parser import GIF_EXTENSION, SOFT_BINDING, find_store
 
 _COSE_SIGN1: Final = 18
 """The CBOR tag of a COSE signature by one signer."""

@@ -9,8 +9,8 @@ import subprocess
 from collections.abc import Sequence
 from typing import Final
 
-from ...errors import GOT_CHARACTERS_MAX, SigningError
-from ...system.command_lines import split_words
+from facechain.media.errors import GOT_CHARACTERS_MAX, SigningError
+from facechain.media.system.command_lines import split_words
 
 COMMAND_SECONDS: Final = 60.0
 

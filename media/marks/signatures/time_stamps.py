@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 from urllib.parse import unquote, urlsplit
 
-from ...errors import MarkError, SigningError
+from facechain.media.errors import MarkError, SigningError
 
 ANSWER_SECONDS: Final = 10.0
 """How long a time stamp authority may stay silent before the request fails."""

@@ -14,8 +14,9 @@ from typing import Final
 
 from aiohttp import web
 
-from ...settings.value_types import PeerPattern
-from ..base.error_responses import ApiProblem
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.settings.value_types import PeerPattern
+
 from .named_tokens import Scope, Tokens
 from .token_file import carries_token
 

@@ -16,15 +16,16 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final
 
-from ....consensus.base.hashing import sha256
-from ....consensus.base.signing import LedgerKey
-from ....media.system.file_access import sync_folder
-from ...keys.owner_only_files import (
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import LedgerKey
+from facechain.media.system.file_access import sync_folder
+from facechain.node.keys.owner_only_files import (
     UnsafePermissions,
     create_private_file,
     make_private_directory,
     read_private_file,
 )
+
 from .token_file import TOKEN_BYTES, TokenFileError, given_token
 from .token_signing_keys import EncryptedSigner
 

@@ -12,9 +12,9 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.exit_codes import CodedError
-from ....media.files.synced import make_folders
-from ...keys.owner_only_files import create_private_file, read_private_file
+from facechain.consensus.base.exit_codes import CodedError
+from facechain.media.files.synced import make_folders
+from facechain.node.keys.owner_only_files import create_private_file, read_private_file
 
 TOKEN_BYTES: Final = 32
 TOKEN_CHARACTERS_MIN: Final = 32

@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from ....consensus.base.signing import SEED_BYTES, LedgerKey
-from ...keys.external_signer_key import CommandPrivateKey
+from facechain.consensus.base.signing import SEED_BYTES, LedgerKey
+from facechain.node.keys.external_signer_key import CommandPrivateKey
 
 PURPOSE: Final = b"facechain/token-signer/v1"
 KEY_BYTES: Final = 32

@@ -16,14 +16,21 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.base.hashing import HASH_BYTES, sha256
-from ....media.files.atomic_write import Durability, write_file
-from ....media.marks.iscc_parser import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
-from ....media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
-from ....media.system.file_access import open_descriptor
-from ...image_store.hashed_files import FILE_MODE
-from ...image_store.s3_files import FILES_PER_STEP, BucketFiles
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.marks.iscc_parser import (
+    BODY_BYTES,
+    IMAGE_CODE,
+    UNIT_HEAD_BYTES,
+    is_searchable,
+    read_units,
+)
+from facechain.media.marks.manifest_parser import FINGERPRINT, Manifest, find_store, read_manifest
+from facechain.media.system.file_access import open_descriptor
+from facechain.node.image_store.hashed_files import FILE_MODE
+from facechain.node.image_store.s3_files import FILES_PER_STEP, BucketFiles
+
 from .limits import MANIFESTS_PER_STEP
 
 if TYPE_CHECKING:

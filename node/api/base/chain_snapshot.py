@@ -15,22 +15,23 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar, cast
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.block import SealedHeader
-from ....consensus.params import Genesis
-from ....consensus.state import StateView
-from ...chain.active_chain import ChainState
-from ...image_store.operator_hidden import HiddenImages, HiddenStatements
-from ...index.block_index import IndexIncomplete
-from ...index.catalogue import Catalogue
-from ...index.chain_index import ChainReader
-from ...index.errors import RowDamaged
-from ...index.perceptual_index import HashIndex
-from ...index.watermark_index import WatermarkIndex
-from ...proofs.batch_cache import BatchCache
-from ...proofs.file_serving_status import FileStates
-from ...proofs.left_out_images import KEPT_BYTES, LeftOutReader, PartImagesCache
-from ...proofs.revocation_status import RevocationReader
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.block import SealedHeader
+from facechain.consensus.params import Genesis
+from facechain.consensus.state import StateView
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.image_store.operator_hidden import HiddenImages, HiddenStatements
+from facechain.node.index.block_index import IndexIncomplete
+from facechain.node.index.catalogue import Catalogue
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.errors import RowDamaged
+from facechain.node.index.perceptual_index import HashIndex
+from facechain.node.index.watermark_index import WatermarkIndex
+from facechain.node.proofs.batch_cache import BatchCache
+from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.proofs.left_out_images import KEPT_BYTES, LeftOutReader, PartImagesCache
+from facechain.node.proofs.revocation_status import RevocationReader
+
 from .batched_store_reads import GroupedReads
 from .error_responses import try_again
 from .hidden_text import HiddenText, HiddenTextIndex

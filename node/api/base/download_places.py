@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final, Self
 
-from ...wire.address_groups import Reach, canonical_host, reach_of
+from facechain.node.wire.address_groups import Reach, canonical_host, reach_of
 
 SLOW_BYTES_PER_SECOND: Final = 2**16
 """A client that reads less on average gives way. Otherwise it could keep its place for days."""

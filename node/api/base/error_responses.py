@@ -12,9 +12,10 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ....consensus.base.errors import ConsensusError, DecodeError, RuleViolation
-from ....media.pixels.pixel_hashing import ImageRejected
-from ...mempool import MempoolFull, MempoolRefusal, SequenceGap, SequenceTaken
+from facechain.consensus.base.errors import ConsensusError, DecodeError, RuleViolation
+from facechain.media.pixels.pixel_hashing import ImageRejected
+from facechain.node.mempool import MempoolFull, MempoolRefusal, SequenceGap, SequenceTaken
+
 from .limits import RETRY_AFTER_SECONDS
 
 RULE_STATUS: Final[Mapping[str, int]] = MappingProxyType(

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from ...chain.reorg_watch import ReorgAlarm
-from ...sync.equivocation import Equivocation
+from facechain.node.chain.reorg_watch import ReorgAlarm
+from facechain.node.sync.equivocation import Equivocation
 
 __all__ = [
     "LISTENERS_MAX",

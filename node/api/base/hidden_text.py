@@ -21,23 +21,28 @@ from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import Final, TypeVar, cast
 
-from ....consensus.audit.declared_image_kind import (
+from facechain.consensus.audit.declared_image_kind import (
     COMPOSITE_DETAIL,
     COVERED_FACES_DETAIL,
     REPLACED_FACES_DETAIL,
 )
-from ....consensus.audit.extract_provenance import MEASUREMENTS, StageFact
-from ....consensus.audit.judgement import JudgedClaim, Judgement, judgement_of
-from ....consensus.audit.model_terms import BUILT_IN_NAMES, CELEBA_GENERATORS, DECLARED_ORIGIN, TRAINED_FROM
-from ....consensus.audit.revocation import reasons_of
-from ....consensus.enums_and_permissions import Kind, StageType
-from ....consensus.payloads import AnyPayload, Attestation, Cancel, Retract, RoleProposal, Stage
-from ....consensus.state import StateView
-from ....consensus.statement import BatchHeader
-from ....consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL, Erasure
-from ...index.catalogue import DataSetEntry
-from ...index.chain_index import ChainReader, Place, batch_references
-from ...proofs.revocation_status import Withdrawals
+from facechain.consensus.audit.extract_provenance import MEASUREMENTS, StageFact
+from facechain.consensus.audit.judgement import JudgedClaim, Judgement, judgement_of
+from facechain.consensus.audit.model_terms import (
+    BUILT_IN_NAMES,
+    CELEBA_GENERATORS,
+    DECLARED_ORIGIN,
+    TRAINED_FROM,
+)
+from facechain.consensus.audit.revocation import reasons_of
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.payloads import AnyPayload, Attestation, Cancel, Retract, RoleProposal, Stage
+from facechain.consensus.state import StateView
+from facechain.consensus.statement import BatchHeader
+from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL, Erasure
+from facechain.node.index.catalogue import DataSetEntry
+from facechain.node.index.chain_index import ChainReader, Place, batch_references
+from facechain.node.proofs.revocation_status import Withdrawals
 
 PayloadT = TypeVar("PayloadT", bound=AnyPayload)
 

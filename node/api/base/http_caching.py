@@ -10,7 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.base.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 
 IMMUTABLE: Final = "public, max-age=31536000, immutable"
 """Cache-Control value for a resource that never changes under its URL."""

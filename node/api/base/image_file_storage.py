@@ -17,19 +17,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.hashing import sha256
-from ....media.dataset.attachments import RecordedFile
-from ....media.formats.identification import format_of
-from ....media.pixels.frames import check_image, is_intact_png
-from ....media.system.resources import usable_cores
-from ...image_store.attached_files import WrongContentError, unfinished_image
-from ...image_store.fetched_cache import FetchedImages
-from ...image_store.operator_hidden import HiddenImages
-from ...image_store.regenerated_portraits import RegeneratedPortraits
-from ...image_store.s3_bucket import StorageUnavailable
-from ...image_store.uploaded import UploadedFiles
-from ...keys.image_encryption import MAGIC, is_encrypted_image
-from ...sync.byte_rate_limit import ByteAllowance
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.formats.identification import format_of
+from facechain.media.pixels.frames import check_image, is_intact_png
+from facechain.media.system.resources import usable_cores
+from facechain.node.image_store.attached_files import WrongContentError, unfinished_image
+from facechain.node.image_store.fetched_cache import FetchedImages
+from facechain.node.image_store.operator_hidden import HiddenImages
+from facechain.node.image_store.regenerated_portraits import RegeneratedPortraits
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.image_store.uploaded import UploadedFiles
+from facechain.node.keys.image_encryption import MAGIC, is_encrypted_image
+from facechain.node.sync.byte_rate_limit import ByteAllowance
+
 from .error_responses import ApiProblem
 from .limits import (
     BUCKET_WRITES_AT_ONCE,

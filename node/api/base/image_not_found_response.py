@@ -9,9 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from ....consensus.audit.evidence_verification import Subject
-from ....consensus.audit.judgement import Judgement, TrustAnchors, judge
-from ....consensus.audit.not_found_reliability import Search
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Judgement, TrustAnchors, judge
+from facechain.consensus.audit.not_found_reliability import Search
+
 from .chain_snapshot import ChainSnapshot
 from .error_responses import ApiProblem
 from .node_interface import NodePort

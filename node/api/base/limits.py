@@ -7,9 +7,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....media.pixels.perceptual_hashing import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
-from ...settings.config import UPLOADED_IMAGES_MIB
-from ...wire.limits import MAX_HTTP_BODY_BYTES
+from facechain.media.pixels.perceptual_hashing import (
+    MATCH_DISTANCE,
+    MATCH_FALSE_RATE_BOUND,
+    MATCH_PAIRS_MEASURED,
+)
+from facechain.node.settings.config import UPLOADED_IMAGES_MIB
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 
 READER_THREADS: Final = 4
 """Number of threads in which the API reads the store, so that disk access does not block the event loop.

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....media.marks.generator_model import Model
-    from ....media.marks.marker import MarkOptions
-    from ...image_store.comparison_thumbnails import References
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.marks.generator_model import Model
+    from facechain.media.marks.marker import MarkOptions
+    from facechain.node.image_store.comparison_thumbnails import References
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,18 +11,19 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from ....consensus.base.signing import LedgerKey
-from ....consensus.statement import Statement
-from ...chain.active_chain import ChainState
-from ...chain.reorg_watch import ReorgWatch
-from ...clock_health import ClockTrouble
-from ...image_store.upkeep import MissingFiles
-from ...mempool import Mempool, Submission
-from ...peers.operator_commands import PeerAdmin
-from ...peers.split_watch import Split
-from ...settings.value_types import Endpoint
-from ...sync.equivocation import Equivocations
-from ...sync.relay_counts import RelayCounts
+from facechain.consensus.base.signing import LedgerKey
+from facechain.consensus.statement import Statement
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.chain.reorg_watch import ReorgWatch
+from facechain.node.clock_health import ClockTrouble
+from facechain.node.image_store.upkeep import MissingFiles
+from facechain.node.mempool import Mempool, Submission
+from facechain.node.peers.operator_commands import PeerAdmin
+from facechain.node.peers.split_watch import Split
+from facechain.node.settings.value_types import Endpoint
+from facechain.node.sync.equivocation import Equivocations
+from facechain.node.sync.relay_counts import RelayCounts
+
 from .events import EventHub
 
 

@@ -11,7 +11,8 @@ from typing import Any
 
 from aiohttp import web
 
-from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, stall_limit
+from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, stall_limit
+
 from .error_responses import ApiProblem, bad_request
 from .limits import RETRY_AFTER_SECONDS
 

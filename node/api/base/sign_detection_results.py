@@ -11,17 +11,23 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from ....consensus.base.signing import NodeKey
-from ....media.errors import CertificateError
-from ....media.marks.certificates import CertificateExpiredError
-from ....media.verdict.signed_result import CertifiedKey, Detector, SignedResult, is_valid_at, sign_result
-from ...settings.signing_certificates import private_certificate_files
+from facechain.consensus.base.signing import NodeKey
+from facechain.media.errors import CertificateError
+from facechain.media.marks.certificates import CertificateExpiredError
+from facechain.media.verdict.signed_result import (
+    CertifiedKey,
+    Detector,
+    SignedResult,
+    is_valid_at,
+    sign_result,
+)
+from facechain.node.settings.signing_certificates import private_certificate_files
 
 if TYPE_CHECKING:
-    from ....media.marks.certificates import Certificates
-    from ....media.marks.signatures.certificate_files import CertificateFiles
-    from ....media.verdict.results import Detection
-    from ...settings.config import NodeConfig
+    from facechain.media.marks.certificates import Certificates
+    from facechain.media.marks.signatures.certificate_files import CertificateFiles
+    from facechain.media.verdict.results import Detection
+    from facechain.node.settings.config import NodeConfig
 
 _NOT_VALID: Final = (
     "detector_certificate is not valid now; results are signed with the node key until it is renewed"

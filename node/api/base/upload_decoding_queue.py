@@ -13,7 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TypeVar
 
-from ....media.pixels.frames import is_large
+from facechain.media.pixels.frames import is_large
+
 from .error_responses import ApiProblem, try_again
 from .limits import UPLOAD_BYTES_HELD_MAX, UPLOAD_WAIT_SECONDS, UPLOADS_AT_ONCE
 

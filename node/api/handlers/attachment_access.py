@@ -9,19 +9,20 @@ from typing import Final, Self, TypeVar
 
 from aiohttp import web
 
-from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
-from ....media.dataset.file_list import LIST_BYTES_MAX
-from ....media.dataset.published_labels import FILE_BYTES_MAX
-from ....media.formats.identification import format_of
-from ...image_store.attachment_status import AttachingBatch, withholds_image
-from ...image_store.label_status import parts_of
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, batch_not_found
-from ..base.image_file_storage import ImageFileStore, storage_error
-from ..base.parameters import path_hash
-from ..views.served_folder import ServedFolder, is_hidden, is_served, is_withheld
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
+from facechain.media.dataset.file_list import LIST_BYTES_MAX
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX
+from facechain.media.formats.identification import format_of
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, batch_not_found
+from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
+from facechain.node.api.base.parameters import path_hash
+from facechain.node.api.views.served_folder import ServedFolder, is_hidden, is_served, is_withheld
+from facechain.node.image_store.attachment_status import AttachingBatch, withholds_image
+from facechain.node.image_store.label_status import parts_of
+
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches

@@ -10,21 +10,22 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.base.hashing import sha256
-from ....media.dataset.attachments import (
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import (
     ATTACHMENT_BYTES_MAX,
     FILES_PER_REQUEST,
     PACKED_BYTES,
     PIECE_BYTES,
     RecordedFile,
 )
-from ....media.dataset.layout import PUBLISHED_LABELS_FILE
-from ....media.dataset.published_labels import FILE_BYTES_MAX
-from ....media.formats.identification import format_of
-from ...wire.length_prefixed_files import join_objects, split_objects
-from ..base.error_responses import ApiProblem, bad_request
-from ..base.http_caching import named_by
-from ..base.parameters import optional_uint, path_hash, read_body, read_hashes
+from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX
+from facechain.media.formats.identification import format_of
+from facechain.node.api.base.error_responses import ApiProblem, bad_request
+from facechain.node.api.base.http_caching import named_by
+from facechain.node.api.base.parameters import optional_uint, path_hash, read_body, read_hashes
+from facechain.node.wire.length_prefixed_files import join_objects, split_objects
+
 from .attachment_access import AttachmentAccess
 from .batch_downloads import send_large_file
 from .bulk_uploads import OCTETS

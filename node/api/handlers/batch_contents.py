@@ -14,30 +14,31 @@ from itertools import groupby, islice
 from threading import Lock
 from typing import Final
 
-from ....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
-from ....consensus.audit.combine_registrations import Result, result_of
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.statement import BatchHeader
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.chain_labels import ChainLabels
-from ....media.dataset.fetched_texts import FolderWriter, image_file_name
-from ....media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
-from ....media.dataset.model_privacy import card_reports
-from ....media.dataset.published_labels import PublishedLabels, RecordedFile
-from ....media.dataset.table import FILE_NAME, encode_row
-from ....media.dataset.zip_stream import DeflatedFile, ZipStream
-from ....media.errors import FileRejected
-from ....media.pixels.pixel_hashing import pixel_hash
-from ....media.pixels.png_encoding import encode_png
-from ....media.portraits.recipe import CannotRegenerate, portrait_recipe
-from ...image_store.label_status import why_not_kept
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem
-from ..base.image_file_storage import ImageFileStore
-from ..views.batch_parts import linked_parts
-from ..views.batch_proof import BatchProof, has_statements_after
-from ..views.batch_summary import BatchSummary, SummaryReader
-from ..views.served_folder import served_folder
+from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.statement import BatchHeader
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.chain_labels import ChainLabels
+from facechain.media.dataset.fetched_texts import FolderWriter, image_file_name
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
+from facechain.media.dataset.model_privacy import card_reports
+from facechain.media.dataset.published_labels import PublishedLabels, RecordedFile
+from facechain.media.dataset.table import FILE_NAME, encode_row
+from facechain.media.dataset.zip_stream import DeflatedFile, ZipStream
+from facechain.media.errors import FileRejected
+from facechain.media.pixels.pixel_hashing import pixel_hash
+from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.portraits.recipe import CannotRegenerate, portrait_recipe
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.views.batch_parts import linked_parts
+from facechain.node.api.views.batch_proof import BatchProof, has_statements_after
+from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
+from facechain.node.api.views.served_folder import served_folder
+from facechain.node.image_store.label_status import why_not_kept
+
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
 from .server_config_and_context import ApiContext
 
@@ -184,7 +185,7 @@ class BatchContents:
     def _regenerated(
         self, part: BatchPart, images: Iterator[BatchMember]
     ) -> Iterator[tuple[BatchMember, bytes]]:
-        from ....media.regeneration import render_portrait_group  # noqa: PLC0415 - loads NumPy
+        from facechain.media.regeneration import render_portrait_group  # noqa: PLC0415 - loads NumPy
 
         recipe = portrait_recipe(part.provenance, part.seed)
         while step := list(islice(images, PORTRAITS_PER_STEP)):

@@ -15,13 +15,14 @@ from typing import Final
 
 from aiohttp import web
 
-from ....media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
-from ...image_store.s3_bucket import StorageUnavailable
-from ..base.download_places import Download, Visitor
-from ..base.error_responses import ApiProblem, try_again
-from ..base.lanes import Lane, in_lane
-from ..base.parameters import path_hash
-from ..views.batch_parts import linked_parts
+from facechain.media.dataset.layout import METADATA_FILE, PROOF_FILE, ZIP_FILE
+from facechain.node.api.base.download_places import Download, Visitor
+from facechain.node.api.base.error_responses import ApiProblem, try_again
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.base.parameters import path_hash
+from facechain.node.api.views.batch_parts import linked_parts
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+
 from .batch_contents import END_OF_IMAGES, BatchContents, Refusal, batch_contents, proven_batch
 from .cors import set_sharing_headers
 from .data_set_handlers import link_to

@@ -9,20 +9,20 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.payloads import ImageBatch
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import bad_request
-from ..base.image_not_found_response import search_of
-from ..base.lanes import LANE, Lane, in_lane
-from ..base.limits import (
+from facechain.consensus.payloads import ImageBatch
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import bad_request
+from facechain.node.api.base.image_not_found_response import search_of
+from facechain.node.api.base.lanes import LANE, Lane, in_lane
+from facechain.node.api.base.limits import (
     HASHES_LOOKED_UP_MAX,
     IMAGES_PER_PAGE,
     IMAGES_PER_PAGE_MAX,
     STAGES_PER_PAGE,
     STAGES_PER_PAGE_MAX,
 )
-from ..base.parameters import optional_uint, path_hash, query_uint, read_fields, read_hash
-from ..views.batch_listings import (
+from facechain.node.api.base.parameters import optional_uint, path_hash, query_uint, read_fields, read_hash
+from facechain.node.api.views.batch_listings import (
     STEPS,
     StageFilter,
     batch_images_view,
@@ -32,9 +32,10 @@ from ..views.batch_listings import (
     waiting_withdrawals_view,
     withdrawals_view,
 )
-from ..views.batch_parts import parts_view
-from ..views.batch_versions import versions_view
-from ..views.decryption_key_grants import grants_view
+from facechain.node.api.views.batch_parts import parts_view
+from facechain.node.api.views.batch_versions import versions_view
+from facechain.node.api.views.decryption_key_grants import grants_view
+
 from .server_config_and_context import context_of, json_view
 
 CLUSTER_MAX: Final = 65_534

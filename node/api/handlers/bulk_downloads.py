@@ -8,9 +8,10 @@ from typing import Final
 
 from aiohttp import web
 
-from ...wire.length_prefixed_files import join_objects
-from ..base.image_file_storage import ImageFileStore
-from ..base.parameters import read_hashes
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.parameters import read_hashes
+from facechain.node.wire.length_prefixed_files import join_objects
+
 from .server_config_and_context import context_of
 
 FILES_MAX: Final = 256

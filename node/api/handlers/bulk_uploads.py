@@ -11,14 +11,15 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.base.errors import ConsensusError
-from ....consensus.base.hashing import HASH_BYTES, sha256
-from ...keys.image_encryption import is_encrypted_image
-from ...wire.length_prefixed_files import split_objects
-from ..base.error_responses import ApiProblem, bad_request, problem_of
-from ..base.image_file_storage import ImageFileStore, storage_error
-from ..base.limits import OBJECTS_PER_REQUEST_MAX
-from ..base.parameters import read_body
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.hashing import HASH_BYTES, sha256
+from facechain.node.api.base.error_responses import ApiProblem, bad_request, problem_of
+from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
+from facechain.node.api.base.limits import OBJECTS_PER_REQUEST_MAX
+from facechain.node.api.base.parameters import read_body
+from facechain.node.keys.image_encryption import is_encrypted_image
+from facechain.node.wire.length_prefixed_files import split_objects
+
 from .server_config_and_context import context_of
 from .upload_policy import UploadPolicy, waiting_batches
 

@@ -16,18 +16,17 @@ from typing import Final
 
 from aiohttp import web
 
-from ....media.marks.iscc_parser import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
-from ....media.marks.manifest_parser import FINGERPRINT, store_with_newest_manifest
-from ....media.pixels.pixel_hashing import ImageRejected
-from ....media.verdict.examine_image import AuditedImage, examine_image
-from ....media.verdict.registry_search import list_originals, look_up
-from ....media.watermark.trustmark_payload import TRUSTMARK
-from ...index.chain_index import RecordPlace
-from ..base.c2pa_manifest_index import ManifestIndex, manifest_of
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, bad_request, not_found, try_again
-from ..base.http_caching import with_etag
-from ..base.limits import (
+from facechain.media.marks.iscc_parser import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
+from facechain.media.marks.manifest_parser import FINGERPRINT, store_with_newest_manifest
+from facechain.media.pixels.pixel_hashing import ImageRejected
+from facechain.media.verdict.examine_image import AuditedImage, examine_image
+from facechain.media.verdict.registry_search import list_originals, look_up
+from facechain.media.watermark.trustmark_payload import TRUSTMARK
+from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, bad_request, not_found, try_again
+from facechain.node.api.base.http_caching import with_etag
+from facechain.node.api.base.limits import (
     CLAIMS_MAX,
     FINGERPRINT_DISTANCE,
     LOOK_BITS,
@@ -35,7 +34,9 @@ from ..base.limits import (
     MATCHES_DEFAULT,
     MATCHES_MAX,
 )
-from ..base.parameters import query_uint, read_body, read_fields
+from facechain.node.api.base.parameters import query_uint, read_body, read_fields
+from facechain.node.index.chain_index import RecordPlace
+
 from .bulk_uploads import held_objects
 from .detection import NodeRegistry, images_with_watermark
 from .parse_fingerprints_and_watermarks import ALGORITHMS, check_algorithm, read_iscc, read_trustmark

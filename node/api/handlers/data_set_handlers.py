@@ -7,12 +7,19 @@ from typing import Final
 
 from aiohttp import web
 
-from ....media.dataset.link import BatchLink
-from ...index.batch_groups import PREFIX_DIGITS_MIN
-from ..base.error_responses import bad_request
-from ..base.limits import DATA_SETS_PER_PAGE, DATA_SETS_PER_PAGE_MAX, SEARCH_CHARACTERS_MAX
-from ..base.parameters import optional_uint, query_uint
-from ..views.data_sets import IDS_FOUND_MAX, DataSetQuery, batch_ids, data_sets_view, ids_view
+from facechain.media.dataset.link import BatchLink
+from facechain.node.api.base.error_responses import bad_request
+from facechain.node.api.base.limits import DATA_SETS_PER_PAGE, DATA_SETS_PER_PAGE_MAX, SEARCH_CHARACTERS_MAX
+from facechain.node.api.base.parameters import optional_uint, query_uint
+from facechain.node.api.views.data_sets import (
+    IDS_FOUND_MAX,
+    DataSetQuery,
+    batch_ids,
+    data_sets_view,
+    ids_view,
+)
+from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
+
 from .server_config_and_context import context_of
 
 PREFIX: Final = f"^[0-9a-fA-F]{{{PREFIX_DIGITS_MIN},64}}$"

@@ -9,24 +9,25 @@ from typing import Any, Final, Self
 
 from aiohttp import web
 
-from ....consensus.audit.evidence_verification import Subject
-from ....consensus.audit.judgement import Judgement
-from ....consensus.audit.not_found_reliability import Search
-from ....media.matching.comparison import Comparison
-from ....media.pixels.pixel_hashing import ImageRejected, Pixels, file_hash
-from ....media.pixels.query_transforms import QueryHash
-from ....media.verdict.detect import detect_image
-from ....media.verdict.examine_image import AuditedImage
-from ....media.verdict.registry_search import Candidate, VisualSearch, Watermark, look_up
-from ....media.verdict.results import Detection
-from ....media.verdict.signed_result import ANSWER_KEY
-from ...proofs.local_audit import judge_places
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import bad_request
-from ..base.image_not_found_response import judge_missing, search_in, search_of
-from ..base.limits import CLAIMS_MAX
-from ..base.parameters import read_body
-from ..views.watermarks import watermark_view
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.judgement import Judgement
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.media.matching.comparison import Comparison
+from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, file_hash
+from facechain.media.pixels.query_transforms import QueryHash
+from facechain.media.verdict.detect import detect_image
+from facechain.media.verdict.examine_image import AuditedImage
+from facechain.media.verdict.registry_search import Candidate, VisualSearch, Watermark, look_up
+from facechain.media.verdict.results import Detection
+from facechain.media.verdict.signed_result import ANSWER_KEY
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import bad_request
+from facechain.node.api.base.image_not_found_response import judge_missing, search_in, search_of
+from facechain.node.api.base.limits import CLAIMS_MAX
+from facechain.node.api.base.parameters import read_body
+from facechain.node.api.views.watermarks import watermark_view
+from facechain.node.proofs.local_audit import judge_places
+
 from .near_duplicates import compare_registered, search_near_duplicates
 from .server_config_and_context import ApiContext, context_of
 

@@ -13,15 +13,16 @@ from typing import Any
 
 from aiohttp import web
 
-from ...chain.reorg_watch import ReorgAlarm
-from ...sync.equivocation import Equivocation
-from ..auth.token_file import carries_token
-from ..base.error_responses import try_again
-from ..base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
-from ..base.limits import EVENT_KEEPALIVE_SECONDS
-from ..base.parameters import read_hash
-from ..views.equivocations import equivocation_view
-from ..views.node_status import alarm_view
+from facechain.node.api.auth.token_file import carries_token
+from facechain.node.api.base.error_responses import try_again
+from facechain.node.api.base.events import Event, StoreChanged, Subscription, TipChanged, TooManyListeners
+from facechain.node.api.base.limits import EVENT_KEEPALIVE_SECONDS
+from facechain.node.api.base.parameters import read_hash
+from facechain.node.api.views.equivocations import equivocation_view
+from facechain.node.api.views.node_status import alarm_view
+from facechain.node.chain.reorg_watch import ReorgAlarm
+from facechain.node.sync.equivocation import Equivocation
+
 from .cors import set_sharing_headers
 from .server_config_and_context import SECURITY_HEADERS, ApiContext, context_of
 

@@ -8,20 +8,21 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ....consensus.image_records import Record
-from ....media.formats.identification import HEIC, PNG, TIFF, format_of
-from ....media.pixels.copies import CopyOptions, make_copy
-from ....media.pixels.full_depth_png import first_frame_as_png
-from ....media.pixels.pixel_hashing import (
+from facechain.consensus.image_records import Record
+from facechain.media.formats.identification import HEIC, PNG, TIFF, format_of
+from facechain.media.pixels.copies import CopyOptions, make_copy
+from facechain.media.pixels.full_depth_png import first_frame_as_png
+from facechain.media.pixels.pixel_hashing import (
     ImageRejected,
     Pixels,
     decode_as_displayed,
     decode_image,
     pixel_hash,
 )
-from ....media.pixels.png_encoding import encode_png
-from ...image_store.regenerated_portraits import Portrait, RegeneratedPortraits
-from ..base.error_responses import ApiProblem
+from facechain.media.pixels.png_encoding import encode_png
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.image_store.regenerated_portraits import Portrait, RegeneratedPortraits
+
 from .server_config_and_context import ApiContext
 
 SIZE_MAX: Final = 512

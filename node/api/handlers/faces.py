@@ -10,17 +10,18 @@ from urllib.parse import unquote_to_bytes
 
 from aiohttp import web
 
-from ....consensus.image_records import NO_CLUSTER, Record
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.errors import ConfigError
-from ....media.pixels.copies import CopyOptions
-from ....media.portraits.options import ATTRIBUTES, GROUPS, PortraitOptions
-from ...image_store.regenerated_portraits import PortraitRecipes
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, bad_request, not_found
-from ..base.parameters import path_hash, read_uint
-from ..base.route_types import Query
-from ..views.face_choice import CLUSTER, ChosenFace, FaceChooser, FaceFilter
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.errors import ConfigError
+from facechain.media.pixels.copies import CopyOptions
+from facechain.media.portraits.options import ATTRIBUTES, GROUPS, PortraitOptions
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, bad_request, not_found
+from facechain.node.api.base.parameters import path_hash, read_uint
+from facechain.node.api.base.route_types import Query
+from facechain.node.api.views.face_choice import CLUSTER, ChosenFace, FaceChooser, FaceFilter
+from facechain.node.image_store.regenerated_portraits import PortraitRecipes
+
 from .face_files import SIZE_MAX, FaceFiles
 from .server_config_and_context import ApiContext, context_of
 

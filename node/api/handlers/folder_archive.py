@@ -8,19 +8,19 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, Self
 
-from ....media.dataset.attachments import pieces_of
-from ....media.dataset.fetched_texts import listed_registration
-from ....media.dataset.registration_file import encode_registration
-from ....media.errors import FileRejected
-from ....media.files.listed_paths import OWN_CHECKSUMS, OWN_LIST, OWN_PROOF, OWN_REGISTRATION
-from ..base.error_responses import ApiProblem
-from ..views.served_folder import ServedFolder, is_withheld, served_folder
+from facechain.media.dataset.attachments import pieces_of
+from facechain.media.dataset.fetched_texts import listed_registration
+from facechain.media.dataset.registration_file import encode_registration
+from facechain.media.errors import FileRejected
+from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_LIST, OWN_PROOF, OWN_REGISTRATION
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.views.served_folder import ServedFolder, is_withheld, served_folder
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ....media.dataset.zip_stream import ZipStream
-    from ...image_store.attached_files import AttachedFiles
-    from ..base.chain_snapshot import ChainSnapshot
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.zip_stream import ZipStream
+    from facechain.node.api.base.chain_snapshot import ChainSnapshot
+    from facechain.node.image_store.attached_files import AttachedFiles
 
 ZIP_TOO_LARGE: Final = "zip-too-large"
 

@@ -15,16 +15,24 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.enums_and_permissions import PERMISSIONS, Kind
-from ....media.errors import MarkError
-from ....media.marks.generator_model import Model
-from ....media.pixels.pixel_hashing import MEDIA_TYPES
-from ....media.watermark.strength import WatermarkStrength
-from ..base.error_responses import ApiProblem, bad_request
-from ..base.limits import CONFIRMATIONS_AWAITED_MAX
-from ..base.marking_interface import MarkChoices, MarkingPort, RegistrationCredentials
-from ..base.parameters import check_media_type, path_hash, query_flag, query_uint, read_body, read_hash
-from ..base.route_types import Query
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
+from facechain.media.errors import MarkError
+from facechain.media.marks.generator_model import Model
+from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
+from facechain.media.watermark.strength import WatermarkStrength
+from facechain.node.api.base.error_responses import ApiProblem, bad_request
+from facechain.node.api.base.limits import CONFIRMATIONS_AWAITED_MAX
+from facechain.node.api.base.marking_interface import MarkChoices, MarkingPort, RegistrationCredentials
+from facechain.node.api.base.parameters import (
+    check_media_type,
+    path_hash,
+    query_flag,
+    query_uint,
+    read_body,
+    read_hash,
+)
+from facechain.node.api.base.route_types import Query
+
 from .register_images import sender_of
 from .server_config_and_context import ApiContext, context_of
 
@@ -120,8 +128,8 @@ def _marking(context: ApiContext) -> MarkingPort:
 
 
 def _choices(request: web.Request) -> MarkChoices:
-    from ....media.marks.marker import MarkOptions  # noqa: PLC0415
-    from ....media.marks.source_type_writer import SourceType  # noqa: PLC0415
+    from facechain.media.marks.marker import MarkOptions  # noqa: PLC0415
+    from facechain.media.marks.source_type_writer import SourceType  # noqa: PLC0415
 
     source = request.query.get("source_type")
     if source is not None and source not in tuple(SourceType):

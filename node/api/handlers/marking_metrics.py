@@ -9,8 +9,9 @@ from typing import Final
 
 from prometheus_client.core import CounterMetricFamily, Metric
 
-from ..base.error_responses import ApiProblem
-from ..base.marking_interface import MarkingStatus
+from facechain.node.api.base.error_responses import ApiProblem
+from facechain.node.api.base.marking_interface import MarkingStatus
+
 from .metric_builders import counter, gauge, labelled
 
 _REASONS: Final = (

@@ -11,12 +11,13 @@ from collections.abc import Iterator
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import Metric
 
-from ...mining.single_server import is_single_server
-from ...sync.relay_counts import COUNTS
-from ..base.image_file_storage import ImageFileStore
-from ..base.node_interface import NodePort
-from ..views.blocks import JsonObject
-from ..views.node_status import live_status, uploads_view
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.node_interface import NodePort
+from facechain.node.api.views.blocks import JsonObject
+from facechain.node.api.views.node_status import live_status, uploads_view
+from facechain.node.mining.single_server import is_single_server
+from facechain.node.sync.relay_counts import COUNTS
+
 from .marking_metrics import MarkingMetrics
 from .metric_builders import PREFIX, counter, gauge
 from .peer_metrics import equivocation_families, peer_families

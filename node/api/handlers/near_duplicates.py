@@ -8,15 +8,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ....media.matching.best_match import NOMINATED_MAX
-from ....media.matching.comparison import Comparison, compare, open_reference
-from ....media.pixels.pixel_hashing import Pixels
-from ....media.pixels.query_transforms import QueryHash
-from ....media.verdict.cutout_search import search_cutouts
-from ....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
-from ...index.hamming_scan import HashQuery
-from ..base.chain_snapshot import ChainSnapshot
-from ..views.image_registrations import older_matches, search_perceptual_hashes
+from facechain.media.matching.best_match import NOMINATED_MAX
+from facechain.media.matching.comparison import Comparison, compare, open_reference
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.pixels.query_transforms import QueryHash
+from facechain.media.verdict.cutout_search import search_cutouts
+from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.views.image_registrations import older_matches, search_perceptual_hashes
+from facechain.node.index.hamming_scan import HashQuery
+
 from .server_config_and_context import ApiContext
 
 
@@ -46,8 +47,8 @@ async def search_near_duplicates(
 
 
 async def _with_cutouts(context: ApiContext, pixels: Pixels, whole: VisualSearch) -> VisualSearch:
-    from ....media.matching.cutout_comparison import compare_cutout  # noqa: PLC0415 - loads OpenCV
-    from ....media.matching.cutouts import find_cutouts  # noqa: PLC0415
+    from facechain.media.matching.cutout_comparison import compare_cutout  # noqa: PLC0415 - loads OpenCV
+    from facechain.media.matching.cutouts import find_cutouts  # noqa: PLC0415
 
     cutouts = await context.uploads.work(lambda: find_cutouts(pixels))
 

@@ -11,11 +11,11 @@ import binascii
 import re
 from typing import Final
 
-from ....media.marks.iscc_parser import is_searchable, read_units
-from ....media.marks.manifest_parser import FINGERPRINT
-from ....media.watermark.trustmark_payload import TRUSTMARK, code_of_binding
-from ..base.error_responses import bad_request
-from ..base.limits import SOFT_BINDING_CHARACTERS_MAX
+from facechain.media.marks.iscc_parser import is_searchable, read_units
+from facechain.media.marks.manifest_parser import FINGERPRINT
+from facechain.media.watermark.trustmark_payload import TRUSTMARK, code_of_binding
+from facechain.node.api.base.error_responses import bad_request
+from facechain.node.api.base.limits import SOFT_BINDING_CHARACTERS_MAX
 
 ALGORITHMS: Final = (FINGERPRINT, TRUSTMARK)
 """The kinds of fingerprint and watermark by which clients can search for C2PA manifests.

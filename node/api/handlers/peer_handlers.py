@@ -9,15 +9,16 @@ from typing import Final
 
 from aiohttp import web
 
-from ...peers.operator_commands import NamedPeer, TooManyPeers
-from ...peers.rules.bans import Ban
-from ...settings.value_types import Endpoint, PeerPattern
-from ...wire.limits import BAN_SECONDS, MAX_BAN_REASON_BYTES
-from ..base.error_responses import ApiProblem, bad_request
-from ..base.limits import BAN_SECONDS_MAX
-from ..base.parameters import read_fields
-from ..views.blocks import JsonObject
-from ..views.node_status import peer_view
+from facechain.node.api.base.error_responses import ApiProblem, bad_request
+from facechain.node.api.base.limits import BAN_SECONDS_MAX
+from facechain.node.api.base.parameters import read_fields
+from facechain.node.api.views.blocks import JsonObject
+from facechain.node.api.views.node_status import peer_view
+from facechain.node.peers.operator_commands import NamedPeer, TooManyPeers
+from facechain.node.peers.rules.bans import Ban
+from facechain.node.settings.value_types import Endpoint, PeerPattern
+from facechain.node.wire.limits import BAN_SECONDS, MAX_BAN_REASON_BYTES
+
 from .server_config_and_context import context_of
 
 JSON: Final = "application/json"

@@ -9,11 +9,12 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from ...peers.operator_commands import PeerAdmin
-from ...peers.peer_link_and_send_queue import INBOUND
-from ...peers.rules.outbound import DialKind
-from ...sync.equivocation import EquivocationKind
-from ..views.blocks import JsonObject
+from facechain.node.api.views.blocks import JsonObject
+from facechain.node.peers.operator_commands import PeerAdmin
+from facechain.node.peers.peer_link_and_send_queue import INBOUND
+from facechain.node.peers.rules.outbound import DialKind
+from facechain.node.sync.equivocation import EquivocationKind
+
 from .metric_builders import counter, gauge, labelled
 
 

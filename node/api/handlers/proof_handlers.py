@@ -7,16 +7,17 @@ from typing import Final
 
 from aiohttp import web
 
-from ....consensus.audit.role_and_header_files import encode_frames
-from ....consensus.base.encoding import pack
-from ....consensus.enums_and_permissions import Role
-from ....consensus.state import prove_history
-from ...proofs.errors import EvidenceUnavailable
-from ...proofs.proof_file_builder import ProofFiles
-from ...proofs.role_and_header_proofs import prove_role
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import bad_request, not_found, try_again
-from ..base.parameters import path_hash, query_uint, read_hashes
+from facechain.consensus.audit.role_and_header_files import encode_frames
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.state import prove_history
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import bad_request, not_found, try_again
+from facechain.node.api.base.parameters import path_hash, query_uint, read_hashes
+from facechain.node.proofs.errors import EvidenceUnavailable
+from facechain.node.proofs.proof_file_builder import ProofFiles
+from facechain.node.proofs.role_and_header_proofs import prove_role
+
 from .server_config_and_context import context_of
 
 HEADERS_PROVEN: Final = 500

@@ -12,22 +12,15 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from ....consensus.audit.not_found_reliability import Search
-from ....consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
-from ....media.watermark.registration_code import CODE_BYTES
-from ...index.chain_index import Place
-from ...index.errors import RowDamaged
-from ...index.hamming_scan import HashQuery
-from ...proofs.absence import AbsenceUnprovable
-from ...proofs.errors import EvidenceUnavailable
-from ...settings.genesis_file import params_to_json
-from ...store.errors import StoreError
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, bad_request, not_found, try_again
-from ..base.http_caching import IMMUTABLE, with_etag
-from ..base.image_file_storage import media_type
-from ..base.image_not_found_response import search_of
-from ..base.limits import (
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.audit.proof_file_format import VERSION_WITHOUT_LINKS, read_version
+from facechain.media.watermark.registration_code import CODE_BYTES
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, bad_request, not_found, try_again
+from facechain.node.api.base.http_caching import IMMUTABLE, with_etag
+from facechain.node.api.base.image_file_storage import media_type
+from facechain.node.api.base.image_not_found_response import search_of
+from facechain.node.api.base.limits import (
     BATCHES_BY_ROOT_MAX,
     BLOCKS_PER_PAGE,
     BLOCKS_PER_PAGE_MAX,
@@ -38,7 +31,7 @@ from ..base.limits import (
     LOOKS_FOUND_DEFAULT,
     LOOKS_FOUND_MAX,
 )
-from ..base.parameters import (
+from facechain.node.api.base.parameters import (
     optional_uint,
     path_hash,
     query_flag,
@@ -47,21 +40,39 @@ from ..base.parameters import (
     read_uint,
     wants_bytes,
 )
-from ..views.accounts import account_view, proposals_view, quota_view, roles_view
-from ..views.blocks import JsonObject, block_view, blocks_view
-from ..views.cached_image_lookup import image_json
-from ..views.checkpoints import checkpoints_view, links_view, other_votes_view
-from ..views.data_sets import ids_view
-from ..views.equivocations import equivocations_view
-from ..views.image_registrations import find_places, visual_matches_view
-from ..views.node_status import genesis_view, images_view, live_status, stored_status, uploads_view
-from ..views.overdue import overdue_view
-from ..views.proposals import with_pending
-from ..views.provenance import provenance_view
-from ..views.signed_statements import pending_rotation, signed_statements_view, withdrawals_view
-from ..views.statements import statement_bytes, statement_view
-from ..views.upgrades import upgrades_view
-from ..views.watermarks import watermark_view
+from facechain.node.api.views.accounts import account_view, proposals_view, quota_view, roles_view
+from facechain.node.api.views.blocks import JsonObject, block_view, blocks_view
+from facechain.node.api.views.cached_image_lookup import image_json
+from facechain.node.api.views.checkpoints import checkpoints_view, links_view, other_votes_view
+from facechain.node.api.views.data_sets import ids_view
+from facechain.node.api.views.equivocations import equivocations_view
+from facechain.node.api.views.image_registrations import find_places, visual_matches_view
+from facechain.node.api.views.node_status import (
+    genesis_view,
+    images_view,
+    live_status,
+    stored_status,
+    uploads_view,
+)
+from facechain.node.api.views.overdue import overdue_view
+from facechain.node.api.views.proposals import with_pending
+from facechain.node.api.views.provenance import provenance_view
+from facechain.node.api.views.signed_statements import (
+    pending_rotation,
+    signed_statements_view,
+    withdrawals_view,
+)
+from facechain.node.api.views.statements import statement_bytes, statement_view
+from facechain.node.api.views.upgrades import upgrades_view
+from facechain.node.api.views.watermarks import watermark_view
+from facechain.node.index.chain_index import Place
+from facechain.node.index.errors import RowDamaged
+from facechain.node.index.hamming_scan import HashQuery
+from facechain.node.proofs.absence import AbsenceUnprovable
+from facechain.node.proofs.errors import EvidenceUnavailable
+from facechain.node.settings.genesis_file import params_to_json
+from facechain.node.store.errors import StoreError
+
 from .server_config_and_context import ApiContext, context_of, json_view
 
 OCTETS: Final = "application/octet-stream"

@@ -10,11 +10,12 @@ from typing import Final
 
 from aiohttp import web
 
-from ....media.pixels.pixel_hashing import MEDIA_TYPES
-from ..base.error_responses import ApiProblem, try_again
-from ..base.limits import REGISTRATIONS_MAX
-from ..base.marking_interface import RegistrationCredentials
-from ..base.parameters import check_media_type, read_body
+from facechain.media.pixels.pixel_hashing import MEDIA_TYPES
+from facechain.node.api.base.error_responses import ApiProblem, try_again
+from facechain.node.api.base.limits import REGISTRATIONS_MAX
+from facechain.node.api.base.marking_interface import RegistrationCredentials
+from facechain.node.api.base.parameters import check_media_type, read_body
+
 from .server_config_and_context import context_of
 
 ARCHIVE: Final = "application/zip"

@@ -13,28 +13,19 @@ from typing import Final, TypeVar
 
 from aiohttp import StreamReader, web
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import ImageBatch
-from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
-from ...image_store.combined_store import ImageFolders
-from ...image_store.comparison_thumbnails import References
-from ...image_store.on_demand import FetchBusy, OnDemandFetcher
-from ...index.stale_statements import StaleStatements
-from ...index.stale_withdrawals import StaleWithdrawals
-from ...proofs.absence import AbsenceProver
-from ...proofs.proof_file_builder import ProofFiles
-from ...proofs.role_and_header_proofs import HeaderProver
-from ...settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
-from ..auth.admin_access import AdminAccess
-from ..auth.named_tokens import Tokens
-from ..base.c2pa_manifest_index import ManifestIndex
-from ..base.chain_snapshot import ChainSnapshot, SnapshotReader, TipCache
-from ..base.download_places import DownloadPlaces
-from ..base.error_responses import STATEMENT_NOT_FOUND, ApiProblem
-from ..base.events import Subscription
-from ..base.image_file_storage import ImageFileStore
-from ..base.lanes import Lane
-from ..base.limits import (
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import ImageBatch
+from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from facechain.node.api.auth.admin_access import AdminAccess
+from facechain.node.api.auth.named_tokens import Tokens
+from facechain.node.api.base.c2pa_manifest_index import ManifestIndex
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader, TipCache
+from facechain.node.api.base.download_places import DownloadPlaces
+from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, ApiProblem
+from facechain.node.api.base.events import Subscription
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.lanes import Lane
+from facechain.node.api.base.limits import (
     CONNECTIONS_MAX,
     IDLE_SECONDS,
     OBJECT_BYTES_MAX,
@@ -42,13 +33,23 @@ from ..base.limits import (
     READ_BODY_SECONDS,
     REQUESTS_MAX,
 )
-from ..base.marking_interface import MarkingPort
-from ..base.node_interface import NodePort, Registrar
-from ..base.sign_detection_results import ResultSigner
-from ..base.upload_decoding_queue import UploadDecoder
-from ..views.batch_proof import BatchProofs
-from ..views.shared_images import RecentLosses
-from ..views.statements import MempoolStatus
+from facechain.node.api.base.marking_interface import MarkingPort
+from facechain.node.api.base.node_interface import NodePort, Registrar
+from facechain.node.api.base.sign_detection_results import ResultSigner
+from facechain.node.api.base.upload_decoding_queue import UploadDecoder
+from facechain.node.api.views.batch_proof import BatchProofs
+from facechain.node.api.views.shared_images import RecentLosses
+from facechain.node.api.views.statements import MempoolStatus
+from facechain.node.image_store.combined_store import ImageFolders
+from facechain.node.image_store.comparison_thumbnails import References
+from facechain.node.image_store.on_demand import FetchBusy, OnDemandFetcher
+from facechain.node.index.stale_statements import StaleStatements
+from facechain.node.index.stale_withdrawals import StaleWithdrawals
+from facechain.node.proofs.absence import AbsenceProver
+from facechain.node.proofs.proof_file_builder import ProofFiles
+from facechain.node.proofs.role_and_header_proofs import HeaderProver
+from facechain.node.settings.config import DOWNLOAD_PORTRAITS_MAX, DOWNLOADS_AT_ONCE
+
 from .metrics import Metrics
 
 T = TypeVar("T")

@@ -13,17 +13,18 @@ from functools import cached_property
 
 from aiohttp import web
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX
-from ...image_store.block_images import batch_files
-from ...proofs.file_serving_status import BatchChoice, FileStatus
-from ...wire.thumbnail_upload_body import read_references
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, problem_of
-from ..base.image_file_storage import storage_error
-from ..base.parameters import read_body
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.matching.private_image_thumbnail import REFERENCE_BYTES_MAX
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, problem_of
+from facechain.node.api.base.image_file_storage import storage_error
+from facechain.node.api.base.parameters import read_body
+from facechain.node.image_store.block_images import batch_files
+from facechain.node.proofs.file_serving_status import BatchChoice, FileStatus
+from facechain.node.wire.thumbnail_upload_body import read_references
+
 from .server_config_and_context import ApiContext, context_of
 
 Waiting = Sequence[tuple[Statement, Statement | None]]

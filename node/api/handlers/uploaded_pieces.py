@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
-from ....media.files.file_sources import HEAD_BYTES
-from ...bounded_dict import put_bounded
-from ...keys.image_encryption import is_encrypted_image
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, bad_request
-from ..base.image_file_storage import storage_error
-from ..base.limits import UNFINISHED_STATEMENTS_MAX
-from ..base.parameters import path_hash, query_uint, read_body, read_hash
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, bad_request
+from facechain.node.api.base.image_file_storage import storage_error
+from facechain.node.api.base.limits import UNFINISHED_STATEMENTS_MAX
+from facechain.node.api.base.parameters import path_hash, query_uint, read_body, read_hash
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.keys.image_encryption import is_encrypted_image
+
 from .bulk_uploads import held_objects
 from .server_config_and_context import context_of
 from .upload_policy import UploadPolicy, waiting_batches

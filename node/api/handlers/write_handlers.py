@@ -8,18 +8,19 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ....consensus.base.encoding import as_bytes, as_list, unpack
-from ....consensus.base.errors import ConsensusError, DecodeError
-from ....consensus.statement import Statement
-from ...keys.image_encryption import is_encrypted_image
-from ...mempool import Submission
-from ...wire.limits import MAX_HTTP_BODY_BYTES
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, problem_of
-from ..base.image_file_storage import storage_error
-from ..base.limits import STATEMENTS_PER_REQUEST_MAX
-from ..base.parameters import check_media_type, path_hash, read_body
-from ..views.statements import receipt_of
+from facechain.consensus.base.encoding import as_bytes, as_list, unpack
+from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.consensus.statement import Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, problem_of
+from facechain.node.api.base.image_file_storage import storage_error
+from facechain.node.api.base.limits import STATEMENTS_PER_REQUEST_MAX
+from facechain.node.api.base.parameters import check_media_type, path_hash, read_body
+from facechain.node.api.views.statements import receipt_of
+from facechain.node.keys.image_encryption import is_encrypted_image
+from facechain.node.mempool import Submission
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+
 from .bulk_uploads import held_objects
 from .server_config_and_context import ApiContext, context_of, pooled_batch_holds
 from .upload_policy import UploadPolicy, waiting_batches

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ....consensus.enums_and_permissions import Role
-from ....consensus.params import Params
-from ....consensus.quota import AuthorDay
-from ....consensus.state import OPEN_END, RoleEntry, role_key
-from ....consensus.statement import Statement
-from ....consensus.upgrade import blocks_of_days
-from ...proofs.key_names import names_of
-from ...store.schema import Table, prefix_stop
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import ROLE_ENTRIES_MAX
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.params import Params
+from facechain.consensus.quota import AuthorDay
+from facechain.consensus.state import OPEN_END, RoleEntry, role_key
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import blocks_of_days
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.limits import ROLE_ENTRIES_MAX
+from facechain.node.proofs.key_names import names_of
+from facechain.node.store.schema import Table, prefix_stop
+
 from .blocks import JsonObject
 from .proposals import scan_proposals
 

@@ -10,19 +10,20 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from ....consensus.audit.combine_registrations import Result, result_of
-from ....consensus.audit.not_found_reliability import Search
-from ....consensus.enums_and_permissions import Kind, StageType
-from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
-from ....consensus.payloads import Stage
-from ....consensus.state import StageEntry
-from ....consensus.withhold_or_erase_requests import FileState
-from ...index.chain_index import Place, RecordPlace
-from ...proofs.batch_cache import CachedBatch
-from ...proofs.revocation_status import RevocationReader
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, batch_not_found, not_found
-from ..base.image_file_storage import ImageFileStore
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Records
+from facechain.consensus.payloads import Stage
+from facechain.consensus.state import StageEntry
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, batch_not_found, not_found
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.revocation_status import RevocationReader
+
 from .blocks import JsonObject
 from .image_registrations import image_view
 from .statements import batch_view, stage_view

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ....consensus.audit.batch_groups import choose_parts
-from ....consensus.audit.batch_versions import version_key
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import Stage
-from ....consensus.statement import BatchHeader
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import batch_not_found
+from facechain.consensus.audit.batch_groups import choose_parts
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import batch_not_found
+
 from .blocks import JsonObject
 
 

@@ -6,18 +6,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ....consensus.audit.batch_evidence import BatchEvidence, PartEvidence, RegisteredBatch, verify_batch
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.audit.judgement import TrustAnchors
-from ....consensus.audit.proof_file_format import Evidence
-from ....consensus.block import EMPTY_BODY
-from ....consensus.payloads import ImageBatch
-from ...index.chain_index import RecordPlace
-from ...proofs.errors import EvidenceUnavailable
-from ...proofs.proof_file_builder import ProofFiles
-from ...sized_cache import SizedCache
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import ApiProblem, not_found
+from facechain.consensus.audit.batch_evidence import (
+    BatchEvidence,
+    PartEvidence,
+    RegisteredBatch,
+    verify_batch,
+)
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.consensus.block import EMPTY_BODY
+from facechain.consensus.payloads import ImageBatch
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import ApiProblem, not_found
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.proofs.errors import EvidenceUnavailable
+from facechain.node.proofs.proof_file_builder import ProofFiles
+from facechain.node.sized_cache import SizedCache
+
 from .batch_listings import withdrawals_view
 from .batch_summary import BatchSummary
 

@@ -15,17 +15,18 @@ from math import ceil
 from statistics import fmean
 from typing import Final, cast
 
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.audit.model_terms import DECLARED_ORIGIN
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.statement import BatchHeader
-from ....media.dataset.built_in_models import facts_of
-from ...image_store.s3_bucket import StorageUnavailable
-from ...index.chain_index import Place
-from ...proofs.file_serving_status import CLAIMS_MAX
-from ...proofs.left_out_images import FILES_SAMPLED, LeftOut, PartImages, spread
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_file_storage import ImageFileStore
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.model_terms import DECLARED_ORIGIN
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.statement import BatchHeader
+from facechain.media.dataset.built_in_models import facts_of
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.image_store.s3_bucket import StorageUnavailable
+from facechain.node.index.chain_index import Place
+from facechain.node.proofs.file_serving_status import CLAIMS_MAX
+from facechain.node.proofs.left_out_images import FILES_SAMPLED, LeftOut, PartImages, spread
+
 from .served_folder import served_folder
 
 BYTES_READ_MAX: Final = 1 << 20

@@ -10,14 +10,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from ....consensus.audit.batch_versions import predecessor_in, version_number
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.statement import BatchHeader
-from ...image_store.label_status import is_any_withdrawn
-from ...index.chain_index import Place
-from ...proofs.key_successors import with_successors
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import batch_not_found
+from facechain.consensus.audit.batch_versions import predecessor_in, version_number
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.statement import BatchHeader
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import batch_not_found
+from facechain.node.image_store.label_status import is_any_withdrawn
+from facechain.node.index.chain_index import Place
+from facechain.node.proofs.key_successors import with_successors
+
 from .batch_parts import batch_title, link_id, linked_parts, stage_details
 from .batch_summary import SummaryReader
 from .blocks import JsonObject

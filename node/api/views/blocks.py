@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from ....consensus.block import Block, SealedHeader
-from ....consensus.params import MEDIAN_TIME_SPAN
-from ....consensus.proof_of_work import bits_to_target, block_work
-from ....consensus.statement import Statement
-from ....consensus.validation import median_time_past
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import not_found
+from facechain.consensus.block import Block, SealedHeader
+from facechain.consensus.params import MEDIAN_TIME_SPAN
+from facechain.consensus.proof_of_work import bits_to_target, block_work
+from facechain.consensus.statement import Statement
+from facechain.consensus.validation import median_time_past
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import not_found
 
 JsonObject = dict[str, Any]
 

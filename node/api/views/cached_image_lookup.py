@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import json
 
-from ....consensus.audit.not_found_reliability import Search
-from ...index.chain_index import RecordPlace
-from ...proofs.batch_cache import CachedBatch
-from ..base.chain_snapshot import ChainSnapshot
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.proofs.batch_cache import CachedBatch
+
 from .blocks import JsonObject
 from .image_registrations import RECORD_FIELDS, find_places, image_view, record_view
 

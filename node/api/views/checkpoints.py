@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from ....consensus.base.errors import ConsensusError
-from ....consensus.base.hashing import HASH_BYTES
-from ....consensus.enums_and_permissions import Role
-from ....consensus.payloads import Checkpoint
-from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
-from ...chain.active_chain import ChainState
-from ...index.checkpoint_votes import changed_quorums
-from ...index.stale_statements import StaleStatements
-from ...proofs.checkpoint_chain import LinkProver
-from ...store.schema import Table, prefix_stop
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import ENDORSED_BLOCKS_MAX, REGISTRATION_BLOCKS_MAX, ROLE_ENTRIES_MAX
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import Role
+from facechain.consensus.payloads import Checkpoint
+from facechain.consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.limits import ENDORSED_BLOCKS_MAX, REGISTRATION_BLOCKS_MAX, ROLE_ENTRIES_MAX
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.checkpoint_votes import changed_quorums
+from facechain.node.index.stale_statements import StaleStatements
+from facechain.node.proofs.checkpoint_chain import LinkProver
+from facechain.node.store.schema import Table, prefix_stop
+
 from .blocks import JsonObject
 from .image_registrations import checkpoint_view
 

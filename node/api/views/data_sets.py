@@ -8,22 +8,23 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
-from ....consensus.audit.batch_versions import version_key, version_number
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.audit.model_terms import image_terms, model_terms
-from ....consensus.base.hashing import HASH_BYTES
-from ....consensus.enums_and_permissions import Kind, StageType
-from ....consensus.payloads import Stage
-from ....consensus.statement import BatchHeader
-from ...image_store.label_status import is_any_withdrawn
-from ...index.batch_groups import PREFIX_DIGITS_MIN
-from ...index.block_index import IndexIncomplete
-from ...index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
-from ...index.stage_index import shown_label
-from ...proofs.key_names import names_of
-from ...store.schema import Table
-from ..base.chain_snapshot import ChainSnapshot, TipCache
-from ..base.image_file_storage import ImageFileStore
+from facechain.consensus.audit.batch_versions import version_key, version_number
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import BatchHeader
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.image_store.label_status import is_any_withdrawn
+from facechain.node.index.batch_groups import PREFIX_DIGITS_MIN
+from facechain.node.index.block_index import IndexIncomplete
+from facechain.node.index.catalogue import DataSetEntry, FoundDataSets, PublishedPart
+from facechain.node.index.stage_index import shown_label
+from facechain.node.proofs.key_names import names_of
+from facechain.node.store.schema import Table
+
 from .batch_parts import stage_details
 from .batch_summary import SummaryReader
 from .batch_versions import VersionReader

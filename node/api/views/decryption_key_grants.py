@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import ViewGrant
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import batch_not_found
-from ..base.limits import GRANTS_MAX
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import ViewGrant
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import batch_not_found
+from facechain.node.api.base.limits import GRANTS_MAX
+
 from .blocks import JsonObject
 
 

@@ -5,7 +5,8 @@ The functions in this module must be called on the event loop's thread.
 
 from __future__ import annotations
 
-from ...sync.equivocation import Equivocation, EquivocationKind, Equivocations
+from facechain.node.sync.equivocation import Equivocation, EquivocationKind, Equivocations
+
 from .blocks import JsonObject
 
 

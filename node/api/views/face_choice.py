@@ -16,21 +16,22 @@ from itertools import accumulate
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias, TypeVar
 
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.image_records import Record
-from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import FileState, Publication
-from ....media.portraits.options import ATTRIBUTES
-from ....media.portraits.recipe import PortraitRecipe
-from ...bounded_dict import put_bounded
-from ...index.chain_index import Place, RecordPlace
-from ...proofs.batch_cache import CachedBatch
-from ...proofs.revocation_status import RevocationReader
-from ..base.chain_snapshot import ChainSnapshot, SnapshotReader
-from ..base.error_responses import ApiProblem, batch_not_found, not_found
-from ..base.face_rule import choose
-from ..base.lanes import Lane, in_lane
-from ..base.shared_tasks import SharedTasks
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.image_records import Record
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.media.portraits.options import ATTRIBUTES
+from facechain.media.portraits.recipe import PortraitRecipe
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, SnapshotReader
+from facechain.node.api.base.error_responses import ApiProblem, batch_not_found, not_found
+from facechain.node.api.base.face_rule import choose
+from facechain.node.api.base.lanes import Lane, in_lane
+from facechain.node.api.base.shared_tasks import SharedTasks
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.revocation_status import RevocationReader
+
 from .batch_parts import group_parts
 
 if TYPE_CHECKING:

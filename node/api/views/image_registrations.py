@@ -6,24 +6,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ....consensus.audit.counting_statements import disputed_since
-from ....consensus.audit.not_found_reliability import Search
-from ....consensus.enums_and_permissions import PERMISSIONS, Kind
-from ....consensus.image_records import NO_CLUSTER, Record
-from ....consensus.payloads import ImageBatch, Retract, Stage
-from ....consensus.statement import ABSENT, BatchHeader, Statement
-from ...index.chain_index import RecordPlace
-from ...index.hamming_scan import HashMatch, HashQuery
-from ...proofs.batch_cache import CachedBatch
-from ...proofs.key_names import names_of
-from ...proofs.related_statements import RelatedStatements
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_not_found_response import not_registered
-from ..base.limits import (
+from facechain.consensus.audit.counting_statements import disputed_since
+from facechain.consensus.audit.not_found_reliability import Search
+from facechain.consensus.enums_and_permissions import PERMISSIONS, Kind
+from facechain.consensus.image_records import NO_CLUSTER, Record
+from facechain.consensus.payloads import ImageBatch, Retract, Stage
+from facechain.consensus.statement import ABSENT, BatchHeader, Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_not_found_response import not_registered
+from facechain.node.api.base.limits import (
     CLAIMS_MAX,
     LOOK_FALSE_MATCH_BOUND,
     LOOK_MATCH_DISTANCE,
 )
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.index.hamming_scan import HashMatch, HashQuery
+from facechain.node.proofs.batch_cache import CachedBatch
+from facechain.node.proofs.key_names import names_of
+from facechain.node.proofs.related_statements import RelatedStatements
+
 from .blocks import JsonObject, time_interval
 from .revocation_status import reasons_view, revocation_status_view
 from .statements import stage_view

@@ -5,14 +5,15 @@ from __future__ import annotations
 import json
 from dataclasses import asdict
 
-from ....consensus.params import Genesis
-from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
-from ...clock_health import ClockTrouble
-from ...mining.catch_up import OVERRIDE, WAITING
-from ...settings.genesis_file import GenesisDocument
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_file_storage import ImageFileStore
-from ..base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.consensus.params import Genesis
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.api.base.node_interface import NodePort, PeerInfo, RuntimeStatus, StoreTrouble
+from facechain.node.chain.reorg_watch import ReorgAlarm, ReorgWatch
+from facechain.node.clock_health import ClockTrouble
+from facechain.node.mining.catch_up import OVERRIDE, WAITING
+from facechain.node.settings.genesis_file import GenesisDocument
+
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .image_registrations import checkpoint_view

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from ..base.chain_snapshot import ChainSnapshot, TipCache
-from ..base.limits import REGISTRATION_BLOCKS_MAX
+from facechain.node.api.base.chain_snapshot import ChainSnapshot, TipCache
+from facechain.node.api.base.limits import REGISTRATION_BLOCKS_MAX
+
 from .blocks import JsonObject
 from .checkpoints import recent_registrations
 

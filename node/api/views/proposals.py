@@ -11,18 +11,19 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from ....consensus.audit.counting_statements import disputed_since
-from ....consensus.enums_and_permissions import Kind, Role
-from ....consensus.payloads import KeyRotate, RoleProposal
-from ....consensus.reinstatement import Target, hash_targets, split_targets
-from ....consensus.role_changes import is_superseded
-from ....consensus.state import ProposalEntry, proposal_key
-from ....consensus.statement import Statement
-from ....consensus.upgrade import has_v3_rules
-from ...index.errors import RowDamaged
-from ...store.schema import Table, prefix_stop
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import PROPOSALS_MAX
+from facechain.consensus.audit.counting_statements import disputed_since
+from facechain.consensus.enums_and_permissions import Kind, Role
+from facechain.consensus.payloads import KeyRotate, RoleProposal
+from facechain.consensus.reinstatement import Target, hash_targets, split_targets
+from facechain.consensus.role_changes import is_superseded
+from facechain.consensus.state import ProposalEntry, proposal_key
+from facechain.consensus.statement import Statement
+from facechain.consensus.upgrade import has_v3_rules
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.limits import PROPOSALS_MAX
+from facechain.node.index.errors import RowDamaged
+from facechain.node.store.schema import Table, prefix_stop
+
 from .blocks import JsonObject
 from .statements import proposal_payload_view
 

@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from ....consensus.audit.combine_registrations import result_of
-from ....consensus.enums_and_permissions import Kind, StageType
-from ....consensus.payloads import Stage
-from ....consensus.statement import ABSENT, Statement
-from ...index.chain_index import Place
-from ...proofs.related_statements import RelatedStatements
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
-from ..base.limits import TRAIL_STEPS_MAX
+from facechain.consensus.audit.combine_registrations import result_of
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.statement import ABSENT, Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
+from facechain.node.api.base.limits import TRAIL_STEPS_MAX
+from facechain.node.index.chain_index import Place
+from facechain.node.proofs.related_statements import RelatedStatements
+
 from .blocks import JsonObject
 from .revocation_status import reasons_view
 from .statements import batch_view, stage_view

@@ -7,9 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from ....consensus.audit.combine_registrations import LocalRegistration, Outcome, author_label, outcome_of
-from ....consensus.audit.declared_image_kind import has_covered_faces, has_replaced_faces, is_composite
-from ....consensus.audit.revocation import Cause, Reason, Severity
+from facechain.consensus.audit.combine_registrations import (
+    LocalRegistration,
+    Outcome,
+    author_label,
+    outcome_of,
+)
+from facechain.consensus.audit.declared_image_kind import has_covered_faces, has_replaced_faces, is_composite
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
+
 from .blocks import JsonObject
 
 

@@ -10,12 +10,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from ....media.dataset.attachments import AttachmentKind, RecordedFile
-from ....media.dataset.file_list import ListedFile
-from ....media.errors import FileRejected
-from ...image_store.attachment_status import AttachingBatch, withholds_image
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.image_file_storage import ImageFileStore
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
+from facechain.media.dataset.file_list import ListedFile
+from facechain.media.errors import FileRejected
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.image_file_storage import ImageFileStore
+from facechain.node.image_store.attachment_status import AttachingBatch, withholds_image
+
 from .stored_list import FolderOverview, StoredList
 
 README_BYTES: Final = 2**16

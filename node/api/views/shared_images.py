@@ -10,21 +10,22 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Final
 
-from ....consensus.audit.batch_versions import predecessor_in, version_key
-from ....consensus.audit.combine_registrations import Result, result_of
-from ....consensus.base.hashing import sha256
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.image_records import Record
-from ....consensus.payloads import ImageBatch, Stage
-from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import FileState
-from ....media.dataset.title import title_in
-from ...index.chain_index import Place, RecordPlace
-from ...proofs.file_serving_status import CLAIMS_MAX
-from ...proofs.key_successors import with_successors
-from ...proofs.left_out_images import LeftOut
-from ...sized_cache import SizedCache
-from ..base.chain_snapshot import ChainSnapshot
+from facechain.consensus.audit.batch_versions import predecessor_in, version_key
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.image_records import Record
+from facechain.consensus.payloads import ImageBatch, Stage
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.title import title_in
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.index.chain_index import Place, RecordPlace
+from facechain.node.proofs.file_serving_status import CLAIMS_MAX
+from facechain.node.proofs.key_successors import with_successors
+from facechain.node.proofs.left_out_images import LeftOut
+from facechain.node.sized_cache import SizedCache
+
 from .batch_listings import open_batch
 from .batch_parts import stage_details
 from .batch_summary import SummaryReader

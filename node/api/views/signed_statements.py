@@ -9,15 +9,16 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Final
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import KeyRotate, Retract
-from ....consensus.statement import Statement
-from ...index.chain_index import ChainReader, Place
-from ...proofs.related_statements import RelatedStatements
-from ...store.schema import Table
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
-from ..base.hidden_text import HiddenText
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import KeyRotate, Retract
+from facechain.consensus.statement import Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
+from facechain.node.api.base.hidden_text import HiddenText
+from facechain.node.index.chain_index import ChainReader, Place
+from facechain.node.proofs.related_statements import RelatedStatements
+from facechain.node.store.schema import Table
+
 from .blocks import JsonObject
 from .statements import payload_view
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....consensus.proof_of_work import block_work
-from ...mining.catch_up import OVERRIDE
-from ..base.node_interface import NodePort, RuntimeStatus
+from facechain.consensus.proof_of_work import block_work
+from facechain.node.api.base.node_interface import NodePort, RuntimeStatus
+from facechain.node.mining.catch_up import OVERRIDE
+
 from .blocks import JsonObject
 
 STALE_INTERVALS: Final = 10

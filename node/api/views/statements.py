@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from ....consensus.audit.key_names import name_in
-from ....consensus.audit.privacy_claims import epsilon_warning
-from ....consensus.enums_and_permissions import RoleAction
-from ....consensus.payloads import (
+from facechain.consensus.audit.key_names import name_in
+from facechain.consensus.audit.privacy_claims import epsilon_warning
+from facechain.consensus.enums_and_permissions import RoleAction
+from facechain.consensus.payloads import (
     AnyPayload,
     Attestation,
     Cancel,
@@ -23,12 +23,13 @@ from ....consensus.payloads import (
     Stage,
     ViewGrant,
 )
-from ....consensus.reinstatement import TARGET_BYTES, split_targets
-from ....consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statement
-from ...index.chain_index import Place
-from ...mempool import Drop
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.error_responses import STATEMENT_NOT_FOUND, not_found
+from facechain.consensus.reinstatement import TARGET_BYTES, split_targets
+from facechain.consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statement
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.error_responses import STATEMENT_NOT_FOUND, not_found
+from facechain.node.index.chain_index import Place
+from facechain.node.mempool import Drop
+
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2

@@ -17,15 +17,15 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from ....consensus.base.hashing import sha256
-from ....media.dataset.attachments import RecordedFile
-from ....media.dataset.file_list import FileList, FolderSummary, ListedFile, in_record_order, summarize
-from ....media.errors import FileRejected
-from ...image_store.attached_files import has_hash
-from ...sized_cache import SizedCache
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import RecordedFile
+from facechain.media.dataset.file_list import FileList, FolderSummary, ListedFile, in_record_order, summarize
+from facechain.media.errors import FileRejected
+from facechain.node.image_store.attached_files import has_hash
+from facechain.node.sized_cache import SizedCache
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
 
 K = TypeVar("K")
 V = TypeVar("V")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from ....consensus.state import upgrade_prefix
-from ...chain.active_chain import ChainState
-from ...store.schema import Table, prefix_stop
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import UPGRADE_REQUESTS_MAX
+from facechain.consensus.state import upgrade_prefix
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.limits import UPGRADE_REQUESTS_MAX
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.store.schema import Table, prefix_stop
+
 from .blocks import JsonObject
 
 KEY_BYTES = 32

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from itertools import islice
 
-from ...index.chain_index import RecordPlace
-from ...index.watermark_index import records_with
-from ..base.chain_snapshot import ChainSnapshot
-from ..base.limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
+from facechain.node.api.base.chain_snapshot import ChainSnapshot
+from facechain.node.api.base.limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
+from facechain.node.index.chain_index import RecordPlace
+from facechain.node.index.watermark_index import records_with
+
 from .blocks import JsonObject
 from .image_registrations import claim_view
 

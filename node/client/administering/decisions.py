@@ -6,17 +6,18 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import RoleApproval, RoleProposal
-from ..base.admin_approval_counts import Approvals, approvals_of
-from ..base.errors import CheckFailedError, RefusedError
-from ..base.node_requests import NodeRefused
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import RoleApproval, RoleProposal
+from facechain.node.client.base.admin_approval_counts import Approvals, approvals_of
+from facechain.node.client.base.errors import CheckFailedError, RefusedError
+from facechain.node.client.base.node_requests import NodeRefused
+
 from .role_checks import equal_open_proposal
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import Proposal, StatementStatus
-    from ..submitting.statement_signing import Author
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import Proposal, StatementStatus
+    from facechain.node.client.submitting.statement_signing import Author
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

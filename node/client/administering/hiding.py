@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ....media.dataset.given_up import given_up_marker
-from ..base.errors import NotFoundError
-from ..submitting.batch_parts import all_parts
-from ..submitting.statement_signing import status_if_held
+from facechain.media.dataset.given_up import given_up_marker
+from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.submitting.batch_parts import all_parts
+from facechain.node.client.submitting.statement_signing import status_if_held
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,14 +9,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.checkpoint_chain import MAX_LINKS, check_links
-from ....consensus.base.errors import ConsensusError
-from ..auditing.trust.trust_store import fetch_links
-from ..base.errors import ClientError, NotFoundError
+from facechain.consensus.audit.checkpoint_chain import MAX_LINKS, check_links
+from facechain.consensus.base.errors import ConsensusError
+from facechain.node.client.auditing.trust.trust_store import fetch_links
+from facechain.node.client.base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:
-    from ..base.checkpoint_status import Checkpoints
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.checkpoint_status import Checkpoints
+    from facechain.node.client.base.low_level_client import NodeApi
 
 LINKS_WARNED: Final = MAX_LINKS // 2
 """Length of the checkpoint chain from which commands warn of its limit."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.payloads import RoleProposal
-from ....consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
-from ....consensus.upgrade import has_v3_rules
-from ..base.errors import RefusedError, UsageError
-from ..base.responses import Fields
-from ..submitting.batch_parts import is_split_version, whole_batch_parts
-from ..submitting.withdrawal_targets import WithdrawalTarget, claims_of
+from facechain.consensus.payloads import RoleProposal
+from facechain.consensus.reinstatement import MAX_TARGETS, TARGET_BYTES, Target
+from facechain.consensus.upgrade import has_v3_rules
+from facechain.node.client.base.errors import RefusedError, UsageError
+from facechain.node.client.base.responses import Fields
+from facechain.node.client.submitting.batch_parts import is_split_version, whole_batch_parts
+from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget, claims_of
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 _OTHER_BYTES: Final = 1_024
 """Room in a proposal's statement for its header, its signature and the longest note."""

@@ -10,14 +10,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.upgrade import has_v2_rules
+from facechain.consensus.upgrade import has_v2_rules
+
 from .decisions import Decision, Sent, await_decision, send_decisions
 from .stolen_key import Theft, trace_theft
 
 if TYPE_CHECKING:
-    from ....consensus.payloads import RoleProposal
-    from ..base.low_level_client import NodeApi
-    from ..submitting.statement_signing import Author
+    from facechain.consensus.payloads import RoleProposal
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.statement_signing import Author
 
 ROUNDS_MAX: Final = 6
 """Most times that one run sends revocations, so that it ends even if the thief is always one key ahead."""

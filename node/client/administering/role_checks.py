@@ -7,23 +7,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....consensus.enums_and_permissions import Role, RoleAction
-from ....consensus.reinstatement import hash_targets, split_targets
-from ....consensus.upgrade import has_v3_rules
-from ...settings.quorum_advice import minority_warning
-from ..base.errors import NotFoundError, RefusedError
-from ..base.responses import Proposals
-from ..submitting.key_rotation_lookup import successors
+from facechain.consensus.enums_and_permissions import Role, RoleAction
+from facechain.consensus.reinstatement import hash_targets, split_targets
+from facechain.consensus.upgrade import has_v3_rules
+from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.responses import Proposals
+from facechain.node.client.submitting.key_rotation_lookup import successors
+from facechain.node.settings.quorum_advice import minority_warning
+
 from .proof_reach import LIMIT_ADVICE, limit_warning
 from .stolen_key import roles_of, roles_since
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-    from ....consensus.payloads import RoleProposal
-    from ..base.checkpoint_status import Checkpoints
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import Proposal
+    from facechain.consensus.payloads import RoleProposal
+    from facechain.node.client.base.checkpoint_status import Checkpoints
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import Proposal
 
 
 def equal_open_proposal(proposals: Iterable[Proposal], payload: RoleProposal) -> Proposal | None:

@@ -10,15 +10,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Self
 
-from ....consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
-from ....consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
-from ....consensus.reinstatement import Target
-from ....consensus.withhold_or_erase_requests import Erasure
-from ..base.errors import NotFoundError, RefusedError, UsageError
-from ..base.responses import Fields, NoProgressError, RoleHolding
+from facechain.consensus.enums_and_permissions import SEALING_ROLE, Kind, Role, RoleAction
+from facechain.consensus.payloads import MAX_BATCH_RECORDS, Cancel, RoleProposal
+from facechain.consensus.reinstatement import Target
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.responses import Fields, NoProgressError, RoleHolding
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,10 +10,11 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ....consensus.payloads import ProtocolUpgrade, RoleApproval, RoleProposal
+from facechain.consensus.payloads import ProtocolUpgrade, RoleApproval, RoleProposal
 
 if TYPE_CHECKING:
-    from ....consensus.payloads import AnyPayload
+    from facechain.consensus.payloads import AnyPayload
+
     from .low_level_client import NodeApi
     from .responses import StatementStatus
 

@@ -12,7 +12,7 @@ from .low_level_client import NodeApi
 from .node_requests import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE
 
 if TYPE_CHECKING:
-    from ...settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 ResultT = TypeVar("ResultT")
 

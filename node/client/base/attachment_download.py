@@ -6,8 +6,9 @@ import io
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
-from ....media.dataset.attachments import PIECE_BYTES, RecordedFile
-from ....media.dataset.file_list import LIST_BYTES_MAX
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
+from facechain.media.dataset.file_list import LIST_BYTES_MAX
+
 from .errors import CheckFailedError
 
 if TYPE_CHECKING:

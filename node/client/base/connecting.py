@@ -34,7 +34,7 @@ class Connector:
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
-        from ....media.system.authorities import client_context
+        from facechain.media.system.authorities import client_context
 
         return client_context()
 

@@ -7,7 +7,8 @@ import re
 import ssl
 from typing import Final
 
-from ...wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
+from facechain.node.wire.stall_limit import LOWEST_BYTES_PER_SECOND, Stalled
+
 from .errors import ClientError, UnreachableError
 from .node_url import is_local_link
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from ....media.dataset.title import safe_title
+from facechain.media.dataset.title import safe_title
+
 from .links import batch_link
 from .low_level_client import NodeApi, needs_newer_node
 from .responses import Fields
 
 if TYPE_CHECKING:
-    from ....media.dataset.link import BatchLink
+    from facechain.media.dataset.link import BatchLink
 
 _SHORT_DIGITS_MIN: Final = 12
 

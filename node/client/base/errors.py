@@ -2,8 +2,8 @@
 
 from typing import Any, Final, Self
 
-from ....consensus.base.exit_codes import ErrorWithValues, truncate
-from ....consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 - exported
+from facechain.consensus.base.exit_codes import ErrorWithValues, truncate
+from facechain.consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 - exported
 
 GOT_CHARACTERS_MAX: Final = 1_000
 """Maximum length of the offending value (`got`) quoted in an error, which may come from an arbitrary file."""

@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from ....media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
-from ....media.system.command_lines import join_words
+from facechain.media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
+from facechain.media.system.command_lines import join_words
+
 from .errors import NotFoundError, UsageError
 from .hash_parsing import HASH_DIGITS, SHORT_ID_DIGITS, hash_fault, parse_hash, parse_short_id
 from .node_url import is_local_link as is_local_link  # noqa: PLC0414 - exported

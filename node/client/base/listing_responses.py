@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
-from ....consensus.withhold_or_erase_requests import FileState
+from facechain.consensus.withhold_or_erase_requests import FileState
+
 from .responses import Fields
 
 _FILE_STATES: Final = {state.value: state for state in FileState}

@@ -35,10 +35,11 @@ from .retries import PROGRESS_BYTES, Download
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.params import Genesis, Params
-    from ....consensus.statement import Statement
-    from ....media.dataset.attachments import RecordedFile
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis, Params
+    from facechain.consensus.statement import Statement
+    from facechain.media.dataset.attachments import RecordedFile
+
     from .checkpoint_status import Checkpoints
 
 POLL_SECONDS: Final = 0.5
@@ -69,7 +70,7 @@ class NodeApi(NodeSession):
 
     async def params(self) -> Params:
         """Return the network's parameters."""
-        from ...settings.genesis_file import params_from_json
+        from facechain.node.settings.genesis_file import params_from_json
 
         answer = await self.get("/v1/params")
         if isinstance(answer, dict) and isinstance(answer.get("pow_limit_bits"), int):
@@ -205,7 +206,7 @@ class NodeApi(NodeSession):
 
     async def genesis(self) -> Genesis:
         """Download the genesis, the signed document that defines the network, and verify its signatures."""
-        from ....consensus.params import Genesis
+        from facechain.consensus.params import Genesis
 
         with _decoding("genesis"):
             return Genesis.decode(await self._download("/v1/genesis"))
@@ -299,7 +300,7 @@ class NodeApi(NodeSession):
         Raises:
             CheckFailedError: the node repeats images, or lists more than the batch has.
         """
-        from ....consensus.payloads import MAX_BATCH_RECORDS
+        from facechain.consensus.payloads import MAX_BATCH_RECORDS
 
         query = {} if cluster is None else {"cluster": str(cluster)}
         no_progress = partial(NoProgressError, self.api, f"the images of batch {batch.hex()}")
@@ -348,7 +349,7 @@ class NodeApi(NodeSession):
         The result has one entry for each hash. An entry is None if the caller must request that hash's proofs
         separately. With a node of release 0.1.0, every entry is None.
         """
-        from ....consensus.base.encoding import as_bytes, as_list, unpack
+        from facechain.consensus.base.encoding import as_bytes, as_list, unpack
 
         try:
             content = await self._request(
@@ -371,7 +372,7 @@ class NodeApi(NodeSession):
 
         An image can be registered several times. `claim` selects the registration; 0 is the oldest.
         """
-        from ....consensus.audit.proof_file_format import VERSION
+        from facechain.consensus.audit.proof_file_format import VERSION
 
         query = {"claim": str(claim), "version": str(VERSION)}
         return await self._download(f"/v1/evidence/{digest.hex()}", query)
@@ -442,7 +443,7 @@ class NodeApi(NodeSession):
         self, path: str, digests: Sequence[bytes], query: Mapping[str, str] | None = None
     ) -> list[bytes]:
         """Download files in bulk. After a drop, return those that have arrived, or finish the first one by itself."""
-        from ...wire.length_prefixed_files import split_cut_objects, split_objects
+        from facechain.node.wire.length_prefixed_files import split_cut_objects, split_objects
 
         retries, download = self.retries(), Download()
         ask = partial(self._request, "POST", f"{path}/download", content_type=OCTETS, octets=True)
@@ -521,7 +522,7 @@ class NodeApi(NodeSession):
 
     async def put_attachments(self, batch: bytes, files: Sequence[bytes]) -> tuple[bytes, ...]:
         """Upload small attachments for a batch's first part. Return the hashes of the images that the node refuses."""
-        from ...wire.length_prefixed_files import join_objects
+        from facechain.node.wire.length_prefixed_files import join_objects
 
         path = f"/v1/batches/{batch.hex()}/attachments"
         answer = await self._upload("POST", path, join_objects(files))
@@ -535,7 +536,7 @@ class NodeApi(NodeSession):
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
-        from ....media.formats.identification import format_of
+        from facechain.media.formats.identification import format_of
 
         found = format_of(picture)
         media = "image/*" if found is None else found.media_type
@@ -579,7 +580,7 @@ class NodeApi(NodeSession):
 
         Returns None if the node runs an old version that does not support this request.
         """
-        from ....consensus.base.hashing import HASH_BYTES
+        from facechain.consensus.base.hashing import HASH_BYTES
 
         missing: set[bytes] = set()
         for start in range(0, len(digests), HASHES_PER_REQUEST):
@@ -597,7 +598,7 @@ class NodeApi(NodeSession):
 
     async def put_objects(self, files: Sequence[bytes]) -> None:
         """Upload several image files of public batches. If one is refused, the node keeps those before it."""
-        from ...wire.length_prefixed_files import join_objects
+        from facechain.node.wire.length_prefixed_files import join_objects
 
         await self._upload("POST", "/v1/objects", join_objects(files))
 
@@ -609,7 +610,7 @@ class NodeApi(NodeSession):
         images. Return how many of the thumbnails the node now has. The result is 0 if the node is too old to
         store thumbnails (release 0.2.0 or earlier).
         """
-        from ...wire.thumbnail_upload_body import REFERENCES_MAX, sign_references
+        from facechain.node.wire.thumbnail_upload_body import REFERENCES_MAX, sign_references
 
         items, held, network_id = list(references.items()), 0, (await self.status()).network_id
         for start in range(0, len(items), REFERENCES_MAX):
@@ -668,7 +669,7 @@ def needs_newer_node(api: str, task: str, *, advice: str) -> Iterator[None]:
 @contextmanager
 def _decoding(what: str) -> Iterator[None]:
     """Convert a DecodeError to an AnswerError, which says that the node's response `what` is malformed."""
-    from ....consensus.base.errors import DecodeError
+    from facechain.consensus.base.errors import DecodeError
 
     try:
         yield

@@ -16,7 +16,8 @@ from functools import partial
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from ...wire.stall_limit import stall_limit
+from facechain.node.wire.stall_limit import stall_limit
+
 from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
 from .connection_errors import unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError

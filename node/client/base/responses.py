@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final, Self, TypeVar
 
-from ....consensus.base.exit_codes import truncate
+from facechain.consensus.base.exit_codes import truncate
+
 from .errors import CheckFailedError
 
 HASH_BYTES: Final = 32

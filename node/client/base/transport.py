@@ -14,7 +14,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import h11
 
-from ...wire.stall_limit import sent_bytes, stall_limit
+from facechain.node.wire.stall_limit import sent_bytes, stall_limit
+
 from .connecting import READ_BYTES, Connector
 
 HEAD_BYTES_MAX: Final = 2**16

@@ -6,7 +6,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from ....media.dataset.title import safe_title
+from facechain.media.dataset.title import safe_title
+
 from .errors import ClientError
 from .links import batch_link
 from .responses import Fields

@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.image_records import Records
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.published_model import NOT_FOR_PRIVATE, PublishedModel
-from ....media.files.image_finder import join_names
+from facechain.consensus.image_records import Records
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.published_model import NOT_FOR_PRIVATE, PublishedModel
+from facechain.media.files.image_finder import join_names
+
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:

@@ -12,7 +12,8 @@ from .batch_rejection import BatchRejected
 from .provenance_stages import MODEL_LABEL, model_stage
 
 if TYPE_CHECKING:
-    from ....media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
+
     from .batch_reader import BatchFolder
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.model_terms import TERMS, joined_terms
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.payloads import MAX_VALUE_BYTES
-from ..base.errors import UsageError
+from facechain.consensus.audit.model_terms import TERMS, joined_terms
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_VALUE_BYTES
+from facechain.node.client.base.errors import UsageError
+
 from .batch_rejection import BatchRejected
 from .provenance_stages import mark_terms
 

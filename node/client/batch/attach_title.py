@@ -6,10 +6,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.payloads import MAX_STAGE_DETAILS
-from ....media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title
-from ..base.errors import UsageError
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_STAGE_DETAILS
+from facechain.media.dataset.title import TITLE_DETAIL, TITLE_STAGE_NAME, checked_title
+from facechain.node.client.base.errors import UsageError
+
 from .batch_rejection import BatchRejected
 from .provenance_stages import STAGES_MAX, StageDraft
 

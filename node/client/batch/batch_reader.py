@@ -15,12 +15,12 @@ from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.base.hashing import sha256
-from ....consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
-from ....media.dataset import layout
-from ....media.dataset.batch_file import FORMAT, parse_batch_file
-from ....media.dataset.folder_damage import REPAIR_ADVICE
-from ....media.dataset.layout import (
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.image_records import NO_CLUSTER, RECORD_BYTES, Record, Records
+from facechain.media.dataset import layout
+from facechain.media.dataset.batch_file import FORMAT, parse_batch_file
+from facechain.media.dataset.folder_damage import REPAIR_ADVICE
+from facechain.media.dataset.layout import (
     BATCH_FILE,
     MANIFEST_FILE,
     PERCEPTUAL_FILE,
@@ -28,8 +28,9 @@ from ....media.dataset.layout import (
     STAGE_FILE,
     find_batches,
 )
-from ....media.files.file_sources import Source, SubSource
-from ....media.watermark.registration_code import NUMBERING_FILE
+from facechain.media.files.file_sources import Source, SubSource
+from facechain.media.watermark.registration_code import NUMBERING_FILE
+
 from .batch_fields import BatchFields
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
@@ -42,7 +43,7 @@ from .recognize_anonymized import model_runs, select_anonymized
 from .watermark_seeds_and_numbers import find_numbers, indices_of
 
 if TYPE_CHECKING:
-    from ....media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
 STAGES_FORMAT: Final = "facechain-stages-1"
 IMAGES: Final = f"{layout.IMAGES}/"

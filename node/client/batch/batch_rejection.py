@@ -9,11 +9,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final
 
-from ....consensus.base.exit_codes import truncate
-from ....media.errors import GOT_CHARACTERS_MAX, FileRejected
-from ....media.files import file_sources
-from ....media.files.zip_archive import ArchiveUnreadable, open_zip
-from ..base.errors import UsageError
+from facechain.consensus.base.exit_codes import truncate
+from facechain.media.errors import GOT_CHARACTERS_MAX, FileRejected
+from facechain.media.files import file_sources
+from facechain.media.files.zip_archive import ArchiveUnreadable, open_zip
+from facechain.node.client.base.errors import UsageError
 
 
 class BatchRejected(UsageError, FileRejected):  # UsageError's attributes and message win

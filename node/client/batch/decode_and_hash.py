@@ -8,12 +8,13 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from ....media.files.file_sources import Source
-from ....media.pixels.frames import is_large
-from ....media.pixels.perceptual_hashing import perceptual_hash
-from ....media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
-from ....media.pixels.plain_images import hash_plain_images
-from ....media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.files.file_sources import Source
+from facechain.media.pixels.frames import is_large
+from facechain.media.pixels.perceptual_hashing import perceptual_hash
+from facechain.media.pixels.pixel_hashing import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
+from facechain.media.pixels.plain_images import hash_plain_images
+from facechain.media.pixels.png_batch_decoder import has_only_pixels
+
 from .batch_rejection import BatchRejected
 from .watermark_reading import (
     WatermarkFacts,
@@ -24,7 +25,7 @@ from .watermark_reading import (
 )
 
 if TYPE_CHECKING:
-    from ....media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
 GROUP_BYTES: Final = 2**22
 """Image files are collected up to this total size, and then decoded together."""
@@ -134,8 +135,8 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
 
 def _with_metadata(facts: ImageFacts, data: bytes, pixels: Pixels) -> ImageFacts:
     """Add what the file's metadata says, and the watermark that it declares."""
-    from ....media.marks.facts.sensitive_metadata import find_disclosures
-    from ....media.marks.source_type_writer import states_composite
+    from facechain.media.marks.facts.sensitive_metadata import find_disclosures
+    from facechain.media.marks.source_type_writer import states_composite
 
     return replace(
         facts,

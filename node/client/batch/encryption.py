@@ -11,13 +11,15 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from ...keys.image_encryption import content_key, encrypt_image, encrypted_image_size
+from facechain.node.keys.image_encryption import content_key, encrypt_image, encrypted_image_size
+
 from .batch_reader import read_image_files
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.image_records import Records
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.image_records import Records
+
     from .batch_reader import BatchFolder
 
 ENCRYPTED_FILE_BYTES_MAX: Final = 24 << 20
@@ -32,8 +34,8 @@ def encrypted_records(
     Raises:
         BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.
     """
-    from ....consensus.base.hashing import sha256
-    from ....consensus.image_records import Records
+    from facechain.consensus.base.hashing import sha256
+    from facechain.consensus.image_records import Records
 
     key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
     for digest, data in read_image_files(folder):
@@ -58,7 +60,7 @@ def read_encrypted_files(
     Identical files are yielded once. With `wanted`, only the encrypted files that have those hashes are
     yielded.
     """
-    from ....consensus.base.hashing import sha256
+    from facechain.consensus.base.hashing import sha256
 
     sealed = (encrypt_image(data, key) for _, data in read_image_files(folder))
     named = ((sha256(data), data) for data in sealed)

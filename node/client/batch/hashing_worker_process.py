@@ -13,12 +13,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.hashing import HASH_BYTES
-from ....media.files.file_sources import Source
-from ....media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
-from ....media.workers.python_process import worker_program
-from ....media.workers.worker_calls import SINGLE_THREADED
-from ....media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.media.files.file_sources import Source
+from facechain.media.workers.python_process import can_start as can_start  # noqa: PLC0414 - released under this path
+from facechain.media.workers.python_process import worker_program
+from facechain.media.workers.worker_calls import SINGLE_THREADED
+from facechain.media.workers.worker_pool import WorkerDiedError, WorkerPool, WorkerStartError, serve
+
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts, examine_names
 from .image_list_as_folder import ListedImages

@@ -11,10 +11,11 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from ....media.files.file_sources import Source
-from ....media.files.image_finder import split_images
-from ....media.files.nested_archives import NestedSource
-from ....media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
+from facechain.media.files.file_sources import Source
+from facechain.media.files.image_finder import split_images
+from facechain.media.files.nested_archives import NestedSource
+from facechain.media.formats.identification import IMAGE_SUFFIXES, SUFFIXES
+
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_list_as_folder import ListedImages

@@ -7,10 +7,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ....media.files.file_sources import HEAD_BYTES, Source
-from ....media.files.image_finder import is_folder_or_archive
-from ....media.files.nested_archives import open_container
-from ....media.formats.identification import describe_bytes, format_of
+from facechain.media.files.file_sources import HEAD_BYTES, Source
+from facechain.media.files.image_finder import is_folder_or_archive
+from facechain.media.files.nested_archives import open_container
+from facechain.media.formats.identification import describe_bytes, format_of
+
 from .batch_rejection import BatchRejected
 from .image_list_as_folder import ListedImages
 

@@ -11,16 +11,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
-from ....consensus.audit.model_terms import TERMS
-from ....consensus.base.errors import DecodeError
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
-from ....consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL
+from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from facechain.consensus.audit.model_terms import TERMS
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.payloads import MAX_STAGE_DETAILS, Stage
+from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL
+
 from .batch_rejection import BatchRejected
 
 if TYPE_CHECKING:
-    from ....media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
 MODEL_LABEL: Final = "model"
 """The temporary label of the statement that describes a batch's generator model, used until it is signed."""

@@ -11,17 +11,24 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from ....media.dataset.attachment_contents import why_not_attached
-from ....media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
-from ....media.dataset.file_list import LIST_BYTES_MAX, ListedFile, encode_list
-from ....media.dataset.layout import find_batches
-from ....media.errors import FileRejected, MissingPackageError
-from ....media.files.file_names import is_system_file
-from ....media.files.file_sources import FolderSource, ZipSource, check_size, unreadable
-from ....media.files.image_finder import is_folder_or_archive, is_image, join_names
-from ....media.files.listed_paths import clashing, illegal_on_windows, is_own_name, why_unsafe, with_folders
-from ....media.formats.identification import MAX_FILE_BYTES, format_of
-from ....media.pixels.png_batch_decoder import has_only_pixels
+from facechain.media.dataset.attachment_contents import why_not_attached
+from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile, pieces_of
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, ListedFile, encode_list
+from facechain.media.dataset.layout import find_batches
+from facechain.media.errors import FileRejected, MissingPackageError
+from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_sources import FolderSource, ZipSource, check_size, unreadable
+from facechain.media.files.image_finder import is_folder_or_archive, is_image, join_names
+from facechain.media.files.listed_paths import (
+    clashing,
+    illegal_on_windows,
+    is_own_name,
+    why_unsafe,
+    with_folders,
+)
+from facechain.media.formats.identification import MAX_FILE_BYTES, format_of
+from facechain.media.pixels.png_batch_decoder import has_only_pixels
+
 from .batch_reader import BatchFolder, read_plain_images
 from .batch_rejection import BatchFolderSource, BatchRejected, open_archive
 
@@ -142,7 +149,7 @@ def _hash_attachments(
 
 def _disclosures(source: FolderSource | ZipSource, names: Sequence[str]) -> list[tuple[str, tuple[str, ...]]]:
     """Find private data in the metadata of attached images."""
-    from ....media.marks.facts.sensitive_metadata import find_disclosures
+    from facechain.media.marks.facts.sensitive_metadata import find_disclosures
 
     found: dict[str, list[str]] = {}
     for name in names:

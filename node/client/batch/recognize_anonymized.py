@@ -16,22 +16,23 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from ....consensus.audit.anonymization_review_claims import review_details
-from ....consensus.audit.declared_image_kind import (
+from facechain.consensus.audit.anonymization_review_claims import review_details
+from facechain.consensus.audit.declared_image_kind import (
     COVERED_FACES_DETAIL,
     REPLACED_FACES_DETAIL,
     stand_in_details,
 )
-from ....media.anonymization.anonymization_json import (
+from facechain.media.anonymization.anonymization_json import (
     MODEL_NAME,
     RECORD_BYTES_MAX,
     RECORD_FILE,
     SHEET_FILE,
     AnonymizationRecord,
 )
-from ....media.files.file_sources import Source, read_path
-from ....media.marks.generator_model import Model
-from ....media.marks.refuse_anonymized_images import record_above
+from facechain.media.files.file_sources import Source, read_path
+from facechain.media.marks.generator_model import Model
+from facechain.media.marks.refuse_anonymized_images import record_above
+
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_folder import PlainImages

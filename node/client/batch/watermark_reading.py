@@ -12,13 +12,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.audit.declared_image_kind import COVERED_FACES, STAND_INS
-from ....media.errors import MarkError
-from ....media.pixels.pixel_hashing import Pixels
-from ....media.watermark.registration_code import CODE_BYTES
+from facechain.consensus.audit.declared_image_kind import COVERED_FACES, STAND_INS
+from facechain.media.errors import MarkError
+from facechain.media.pixels.pixel_hashing import Pixels
+from facechain.media.watermark.registration_code import CODE_BYTES
 
 if TYPE_CHECKING:
-    from ....media.marks.generator_model import Model
+    from facechain.media.marks.generator_model import Model
 
 SMALLEST_SIDE: Final = 96
 """Minimum side length, in pixels, of an image that can carry a watermark. Smaller images are not searched."""
@@ -45,7 +45,7 @@ def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> Waterma
     """Read an image's watermark, if one of the file's C2PA manifests says that it has one; else return None."""
     if min(pixels.width, pixels.height) < SMALLEST_SIDE or b"c2pa" not in data:
         return None
-    from ....media.marks.manifest_builder import SEED, TRUSTMARKED, WATERMARK
+    from facechain.media.marks.manifest_builder import SEED, TRUSTMARKED, WATERMARK
 
     named = [item for item in _registrations(data) if WATERMARK in item or TRUSTMARKED in item]
     if not named:
@@ -68,7 +68,7 @@ def read_model(data: bytes) -> Model | None:
     """Return the model named in the file's newest facechain manifest; None if there is none or it is invalid."""
     if b"c2pa.ai-disclosure" not in data:
         return None
-    from ....media.marks.manifest_builder import model_in
+    from facechain.media.marks.manifest_builder import model_in
 
     try:
         return model_in(next(iter(_registrations(data)), {}))
@@ -95,7 +95,7 @@ def states_covered_faces(data: bytes) -> bool:
     """Return whether the file's newest facechain manifest says that it is a photograph with covered faces."""
     if COVERED_FACES.encode() not in data:
         return False
-    from ....media.marks.manifest_builder import CONTENT
+    from facechain.media.marks.manifest_builder import CONTENT
 
     return next(iter(_registrations(data)), {}).get(CONTENT) == COVERED_FACES
 
@@ -105,15 +105,15 @@ def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> b
 
     If the file `data` has a rotation flag, the pixels are searched both with and without that rotation.
     """
-    from ....media.marks.source_images import read_newest_watermark
-    from ....media.watermark.reading import read, read_whole
+    from facechain.media.marks.source_images import read_newest_watermark
+    from facechain.media.watermark.reading import read, read_whole
 
     found = read_newest_watermark(data, pixels, read if may_be_cropped else read_whole)
     return None if found is None else found.code
 
 
 def _registrations(data: bytes) -> list[dict[str, Any]]:
-    from ....media.marks.manifest_parser import read_registrations
+    from facechain.media.marks.manifest_parser import read_registrations
 
     return read_registrations(data)
 

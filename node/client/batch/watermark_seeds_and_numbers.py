@@ -15,11 +15,11 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.errors import DecodeError
-from ....media.files.file_sources import Source, read_path
-from ....media.files.image_finder import join_names
-from ....media.pixels.pixel_hashing import ImageRejected, decode_image
-from ....media.watermark.registration_code import (
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.files.file_sources import Source, read_path
+from facechain.media.files.image_finder import join_names
+from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image
+from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
     NUMBERING_FILE,
     NUMBERS,
@@ -27,6 +27,7 @@ from ....media.watermark.registration_code import (
     split_code,
     watermark_code,
 )
+
 from .batch_rejection import BatchRejected
 from .decode_and_hash import ImageFacts
 from .image_list_as_folder import ListedImages
@@ -138,7 +139,7 @@ def _code_of(
     if (found := image.watermark) is not None:
         return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
     # The file is in a folder of marked images, and another program may have removed its manifest.
-    from ....media.watermark.embedding import LEAST_SIDE
+    from facechain.media.watermark.embedding import LEAST_SIDE
 
     by_name = None if entry is None else entry.code
     if min(image.width, image.height) < LEAST_SIDE:

@@ -12,11 +12,12 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from ....media.files.image_finder import join_names
-from ....media.watermark.embedding import LEAST_SIDE
+from facechain.media.files.image_finder import join_names
+from facechain.media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
-    from ....consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
+
     from .image_checks import ImageMarks
 
 DETECT: Final = "facechain detect IMAGE"

@@ -12,18 +12,18 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....media.marks.facts.trust_lists import NO_TRUST, TrustLists
-from ....media.verdict.registry_search import VisualSearch, look_up
-from ..auditing.image.remote_registry import RemoteRegistry
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, UsageError
+from facechain.media.marks.facts.trust_lists import NO_TRUST, TrustLists
+from facechain.media.verdict.registry_search import VisualSearch, look_up
+from facechain.node.client.auditing.image.remote_registry import RemoteRegistry
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, UsageError
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Record
-    from ....consensus.statement import BatchHeader
-    from ....media.watermark.trustmark_reader import TrustMarkReader
-    from ..auditing.trust.trust_store import TrustStore
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.image_records import Record
+    from facechain.consensus.statement import BatchHeader
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 COPY_QUALITY: Final = 75
 """The JPEG quality at which an image is re-encoded without metadata, to test whether its marks survive."""
@@ -53,7 +53,7 @@ class ImageMarks:
     @property
     def is_marked(self) -> bool:
         """Whether a valid, signed manifest says that the image is synthetic."""
-        from ....media.verdict.metadata_signals import SYNTHETIC
+        from facechain.media.verdict.metadata_signals import SYNTHETIC
 
         manifest = self.manifest
         return (
@@ -85,7 +85,7 @@ async def check_image_marks(
     is given, that object searches for the JPEG and must find its registration. Otherwise the JPEG is
     uploaded, and the node must find the image's manifest.
     """
-    from ....consensus.base.hashing import sha256
+    from facechain.consensus.base.hashing import sha256
 
     trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
@@ -123,7 +123,7 @@ class CopyTracer:
 
     async def leads_to(self, copy: bytes, record: Record) -> bool:
         """Return whether a search for the edited image `copy` finds `record`, the registration of its original."""
-        from ....media.verdict.examine_image import examine_image
+        from facechain.media.verdict.examine_image import examine_image
 
         registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
             client=self.client,
@@ -157,9 +157,10 @@ def _read_manifests(
     `expected` holds the ids of the manifests that the file had before it was marked as AI-generated, which
     must all still be there. It is None if they are unknown.
     """
-    from ....media.errors import MarkError
-    from ....media.marks.facts.unverified_manifest import read_signer_chain
-    from ....media.marks.mark_summary import read_marks
+    from facechain.media.errors import MarkError
+    from facechain.media.marks.facts.unverified_manifest import read_signer_chain
+    from facechain.media.marks.mark_summary import read_marks
+
     from .preserved_manifests import has_lost_marks, manifests_in
     from .trial_setup_check import is_self_made
 
@@ -191,10 +192,10 @@ def _read_pixels(
     """
     from PIL import Image
 
-    from ....media.marks.source_images import read_newest_watermark
-    from ....media.pixels.pixel_hashing import decode_image
-    from ....media.watermark.reading import read_in_file
-    from ....media.watermark.registration_code import split_code
+    from facechain.media.marks.source_images import read_newest_watermark
+    from facechain.media.pixels.pixel_hashing import decode_image
+    from facechain.media.watermark.reading import read_in_file
+    from facechain.media.watermark.registration_code import split_code
 
     pixels = decode_image(data)
     copy = io.BytesIO()
@@ -231,10 +232,10 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
     encrypted copy, so the files are also matched by their pixel hash. If several files have the same pixels,
     the registered file or one with a C2PA manifest is preferred.
     """
-    from ....consensus.base.hashing import sha256
-    from ....media.marks.manifest_parser import find_store
-    from ....media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
-    from ..batch.open_folder_or_archive import open_source
+    from facechain.consensus.base.hashing import sha256
+    from facechain.media.marks.manifest_parser import find_store
+    from facechain.media.pixels.pixel_hashing import ImageRejected, decode_image, pixel_hash
+    from facechain.node.client.batch.open_folder_or_archive import open_source
 
     by_file = {record.file_hash: record.pixel_hash for record in records}
     pending = set(by_file.values())

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from pathlib import Path, PurePosixPath
 
-from ....consensus.base.errors import DecodeError
-from ....media.marks.facts.unverified_manifest import read_unchecked
-from ....media.marks.manifest_parser import find_store, maps_in, split_store
-from ..batch.open_folder_or_archive import open_source
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.marks.facts.unverified_manifest import read_unchecked
+from facechain.media.marks.manifest_parser import find_store, maps_in, split_store
+from facechain.node.client.batch.open_folder_or_archive import open_source
 
 
 def manifests_in(data: bytes) -> dict[str, bytes] | None:

@@ -13,23 +13,24 @@ from dataclasses import dataclass, replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.watermark.trustmark_reader import TrustMarkReader
-from ..auditing.data_set.batch_download import read_registered_batch
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, RefusedError, UsageError
-from ..base.node_requests import NotANode
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.watermark.trustmark_reader import TrustMarkReader
+from facechain.node.client.auditing.data_set.batch_download import read_registered_batch
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
+from facechain.node.client.base.node_requests import NotANode
+
 from .code_of_practice import ComplianceFacts, Measure, MeasureState, judge_measures
 from .image_checks import CopyTracer, check_image_marks
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ....media.marks.facts.trust_lists import TrustLists
-    from ..auditing.trust.trust_store import TrustStore
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.marks.facts.trust_lists import TrustLists
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,8 +154,8 @@ async def _signs_results(client: NodeApi) -> bool:
     """Send a blank image to the node's detector of AI images, and return whether its answer is validly signed."""
     from PIL import Image
 
-    from ....consensus.base.hashing import sha256
-    from ....media.verdict.signed_result import InvalidResultError, verify_result
+    from facechain.consensus.base.hashing import sha256
+    from facechain.media.verdict.signed_result import InvalidResultError, verify_result
 
     Image.new("RGB", (8, 8)).save(blank := io.BytesIO(), "PNG")
     try:

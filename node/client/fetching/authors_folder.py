@@ -12,32 +12,34 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....media.dataset.attachments import RecordedFile, recorded_list
-from ....media.dataset.fetched_texts import listed_registration
-from ....media.dataset.file_list import LIST_BYTES_MAX, FileList
-from ....media.dataset.layout import IMAGES, REGISTRATION_FILE
-from ....media.dataset.registration_file import read_registration, write_registration
-from ....media.errors import FileRejected
-from ....media.files.atomic_write import staged, write_file
-from ....media.files.bounded_read import read_file
-from ....media.files.file_names import is_litter
-from ....media.files.file_sources import FolderSource
-from ....media.files.image_finder import join_names
-from ....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, OWN_REGISTRATION
-from ....media.files.temporary import is_temporary
-from ....media.system.resources import free_bytes
-from ..base.asyncio_bridge import in_thread
-from ..base.attachment_download import download_list
-from ..base.errors import CheckFailedError, NotFoundError, RefusedError
-from ..base.node_requests import NodeRefused
+from facechain.media.dataset.attachments import RecordedFile, recorded_list
+from facechain.media.dataset.fetched_texts import listed_registration
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList
+from facechain.media.dataset.layout import IMAGES, REGISTRATION_FILE
+from facechain.media.dataset.registration_file import read_registration, write_registration
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import staged, write_file
+from facechain.media.files.bounded_read import read_file
+from facechain.media.files.file_names import is_litter
+from facechain.media.files.file_sources import FolderSource
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, OWN_REGISTRATION
+from facechain.media.files.temporary import is_temporary
+from facechain.media.system.resources import free_bytes
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.attachment_download import download_list
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError
+from facechain.node.client.base.node_requests import NodeRefused
+
 from .data_set_files import create_folder
 from .listed_files import AttachmentFiles, ListedImageFiles
 from .tree_writer import IN_THE_WAY, TreeWriter
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ..base.low_level_client import NodeApi
-    from ..submitting.delivery import Progress
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.delivery import Progress
+
     from .results import FetchedBatch
 
 _NUMBERED: Final = f"so the images are numbered in {IMAGES}/, without the author's paths and attachments"

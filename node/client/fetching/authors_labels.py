@@ -7,19 +7,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....media.dataset.chain_labels import ChainLabels
-from ....media.dataset.layout import PUBLISHED_LABELS_FILE
-from ....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
-from ....media.errors import FileRejected
-from ....media.files.atomic_write import write_file
-from ....media.files.bounded_read import read_file
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, RefusedError
-from ..base.node_requests import NodeRefused, NotANode
+from facechain.media.dataset.chain_labels import ChainLabels
+from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.bounded_read import read_file
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.node_requests import NodeRefused, NotANode
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import RegisteredBatch
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.base.low_level_client import NodeApi
 
 _ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to submit the batch again"
 

@@ -8,17 +8,18 @@ from typing import TYPE_CHECKING
 from facechain.media.built_in_generators import (
     built_in_generator,
 )
+from facechain.media.dataset.published_model import PublishedModel
+from facechain.media.files.synced import sync_files
+from facechain.node.client.base.asyncio_bridge import in_thread
 
-from ....media.dataset.published_model import PublishedModel
-from ....media.files.synced import sync_files
-from ..base.asyncio_bridge import in_thread
 from .listed_files import AttachmentFiles
 from .tree_writer import TreeWriter
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import RegisteredBatch
-    from ..base.low_level_client import NodeApi
-    from ..submitting.delivery import Progress
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.delivery import Progress
+
     from .results import FetchedBatch
 
 

@@ -10,17 +10,27 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from ....media.dataset.card import CARD_BYTES_MAX, split_card
-from ....media.dataset.fetched_texts import FetchedTexts
-from ....media.dataset.layout import CARD_FILE, CROISSANT_FILE, IMAGES, REGISTRATION_FILE, is_produced_folder
-from ....media.dataset.registration_file import FolderRegistration, read_registration, write_registration
-from ....media.dataset.table import read_text
-from ....media.errors import FileRejected
-from ....media.files.atomic_write import sync_folder, write_file
-from ....media.files.file_names import is_litter
-from ....media.files.synced import make_folders
-from ....media.files.temporary import is_temporary, temporary_folder
-from ..base.errors import RefusedError
+from facechain.media.dataset.card import CARD_BYTES_MAX, split_card
+from facechain.media.dataset.fetched_texts import FetchedTexts
+from facechain.media.dataset.layout import (
+    CARD_FILE,
+    CROISSANT_FILE,
+    IMAGES,
+    REGISTRATION_FILE,
+    is_produced_folder,
+)
+from facechain.media.dataset.registration_file import (
+    FolderRegistration,
+    read_registration,
+    write_registration,
+)
+from facechain.media.dataset.table import read_text
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.media.files.file_names import is_litter
+from facechain.media.files.synced import make_folders
+from facechain.media.files.temporary import is_temporary, temporary_folder
+from facechain.node.client.base.errors import RefusedError
 
 _VARYING: Final = re.compile(
     r"""[0-9a-f]{64} | [\d,]*\d(?=[ -]images) | (?<=\*\*People:\*\*[ ])[\d,]+

@@ -13,35 +13,47 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.combine_registrations import Result
-from ....consensus.audit.judgement import UNVOUCHED_TEXT
-from ....consensus.audit.revocation import Cause
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.chain_labels import ChainLabels
-from ....media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
-from ....media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
-from ....media.dataset.link import BatchLink
-from ....media.dataset.people import PERSON, PERSON_ID
-from ....media.dataset.published_model import PublishedModel
-from ....media.dataset.registration_file import read_registration
-from ....media.dataset.table import read_metadata
-from ....media.dataset.title import title_of
-from ....media.errors import FileRejected
-from ....media.files.atomic_write import write_file
-from ....media.files.image_finder import join_names
-from ....media.files.listed_paths import OWN_PROOF
-from ....media.marks.generator_model import name_for_programs
-from ....media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
-from ..auditing.data_set.batch_download import portable_batch, read_registered_batch, read_with_other_parts
-from ..auditing.data_set.batch_proofs import ProofReader, merge_proofs
-from ..auditing.data_set.member_audit import is_proven_gone
-from ..auditing.image.audit import audit_hash
-from ..auditing.trust.node_and_network import NodeAndNetwork
-from ..base.asyncio_bridge import in_thread, run_offline
-from ..base.connection_errors import has_local_remedy
-from ..base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UnreachableError, UsageError
-from ..base.links import batch_link
-from ..base.versions import newer_version
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.judgement import UNVOUCHED_TEXT
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.chain_labels import ChainLabels
+from facechain.media.dataset.fetched_texts import FetchedTexts, fetched_texts, registration_of
+from facechain.media.dataset.layout import IMAGES, PROOF_FILE, PUBLISHED_LABELS_FILE
+from facechain.media.dataset.link import BatchLink
+from facechain.media.dataset.people import PERSON, PERSON_ID
+from facechain.media.dataset.published_model import PublishedModel
+from facechain.media.dataset.registration_file import read_registration
+from facechain.media.dataset.table import read_metadata
+from facechain.media.dataset.title import title_of
+from facechain.media.errors import FileRejected
+from facechain.media.files.atomic_write import write_file
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.media.marks.generator_model import name_for_programs
+from facechain.media.portraits.recipe import CannotRegenerate, names_portraits, portrait_recipe
+from facechain.node.client.auditing.data_set.batch_download import (
+    portable_batch,
+    read_registered_batch,
+    read_with_other_parts,
+)
+from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
+from facechain.node.client.auditing.data_set.member_audit import is_proven_gone
+from facechain.node.client.auditing.image.audit import audit_hash
+from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
+from facechain.node.client.base.connection_errors import has_local_remedy
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    ExitCode,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.versions import newer_version
+
 from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .authors_model import with_model
@@ -52,12 +64,12 @@ from .image_sources import gather_images
 from .results import WRONG_FILE, FetchedBatch
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from ....media.dataset.published_labels import PublishedLabels
-    from ..auditing.trust.fetched_batches import BatchSource
-    from ..auditing.trust.trust_store import TrustStore
-    from ..base.low_level_client import NodeApi
-    from ..submitting.delivery import Progress
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.published_labels import PublishedLabels
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.delivery import Progress
 
 _NAME_THE_NETWORK: Final = "give --trust-network the batch's whole link, or the network's genesis file or id"
 

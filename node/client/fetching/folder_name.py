@@ -9,16 +9,17 @@ from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....media.dataset.fetched_texts import registration_of
-from ....media.dataset.title import title_of
-from ....media.errors import FileRejected
-from ..base.hash_parsing import SHORT_ID_DIGITS
-from ..base.title_folders import folder_of_title, words_of_title
+from facechain.media.dataset.fetched_texts import registration_of
+from facechain.media.dataset.title import title_of
+from facechain.media.errors import FileRejected
+from facechain.node.client.base.hash_parsing import SHORT_ID_DIGITS
+from facechain.node.client.base.title_folders import folder_of_title, words_of_title
+
 from .authors_folder import holds_tree
 from .data_set_files import holds_fetched
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
 
 
 def default_folder(batch: RegisteredBatch) -> Path:

@@ -14,25 +14,25 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from ....media.dataset.fetched_texts import image_file_name
-from ....media.files.atomic_write import Durability, write_file
-from ....media.files.bounded_read import read_file
-from ....media.files.synced import sync_files
-from ....media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
-from ....media.pixels.frames import is_large
-from ....media.pixels.pixel_hashing import (
+from facechain.media.dataset.fetched_texts import image_file_name
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.bounded_read import read_file
+from facechain.media.files.synced import sync_files
+from facechain.media.formats.identification import IMAGE_SUFFIXES, MAX_FILE_BYTES
+from facechain.media.pixels.frames import is_large
+from facechain.media.pixels.pixel_hashing import (
     ImageRejected,
     decode_image,
     file_hash,
     is_known_by_file,
     pixel_hash,
 )
-from ....media.pixels.plain_images import pixel_hashes
-from ....media.portraits.recipe import names_portraits
-from ....media.workers.worker_calls import WorkerCalls
+from facechain.media.pixels.plain_images import pixel_hashes
+from facechain.media.portraits.recipe import names_portraits
+from facechain.media.workers.worker_calls import WorkerCalls
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember
+    from facechain.consensus.audit.batch_evidence import BatchMember
 
 ItemT = TypeVar("ItemT")
 

@@ -13,17 +13,23 @@ from contextlib import suppress
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final
 
-from ....media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
-from ....media.pixels.png_encoding import encode_png
-from ....media.portraits.recipe import CannotRegenerate, PortraitRecipe, names_portraits, portrait_recipe
-from ....media.system.resources import usable_cores
-from ..base.asyncio_bridge import in_thread
-from ..base.node_requests import NodeBusy
-from ..base.retries import RequestSize
+from facechain.media.pixels.pixel_hashing import Pixels, file_hash, pixel_hash
+from facechain.media.pixels.png_encoding import encode_png
+from facechain.media.portraits.recipe import (
+    CannotRegenerate,
+    PortraitRecipe,
+    names_portraits,
+    portrait_recipe,
+)
+from facechain.media.system.resources import usable_cores
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.node_requests import NodeBusy
+from facechain.node.client.base.retries import RequestSize
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.audit.batch_evidence import BatchMember
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .image_files import ImageFiles
 
 IMAGES_PER_STEP: Final = 64
@@ -104,7 +110,7 @@ async def _download_from_peers(client: NodeApi, files: ImageFiles, images: Seque
 async def _generate_lacking(
     client: NodeApi | None, files: ImageFiles, recipe: PortraitRecipe, images: Sequence[BatchMember]
 ) -> None:
-    from ....media.regeneration import render_portrait_group
+    from facechain.media.regeneration import render_portrait_group
 
     def render(step: Sequence[BatchMember]) -> list[tuple[bytes, bytes]]:
         indices = [image.record.generator_index for image in step]

@@ -8,21 +8,22 @@ from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from ....consensus.base.hashing import sha256
-from ....media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
-from ....media.files.synced import sync_tree
-from ....media.formats.identification import MAX_FILE_BYTES
-from ..base.asyncio_bridge import in_thread
-from ..base.attachment_download import download_pieces
-from ..base.errors import NotFoundError, RefusedError
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from facechain.media.files.synced import sync_tree
+from facechain.media.formats.identification import MAX_FILE_BYTES
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.attachment_download import download_pieces
+from facechain.node.client.base.errors import NotFoundError, RefusedError
+
 from .image_files import ImageFiles, Match, Origin, in_groups
 from .results import WRONG_FILE
 from .tree_writer import IN_THE_WAY, TreeWriter
 
 if TYPE_CHECKING:
-    from ....consensus.audit.batch_evidence import BatchMember
-    from ....media.dataset.file_list import ListedFile
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.audit.batch_evidence import BatchMember
+    from facechain.media.dataset.file_list import ListedFile
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 class ListedImageFiles(ImageFiles):

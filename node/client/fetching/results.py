@@ -7,9 +7,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from ....consensus.audit.combine_registrations import Result
-from ..base.errors import ExitCode
-from ..base.versions import NewerVersion
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.node.client.base.errors import ExitCode
+from facechain.node.client.base.versions import NewerVersion
 
 WRONG_FILE: Final = "the node sent another file than the registered one"
 

@@ -19,14 +19,14 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import IO, Final
 
-from ....media.dataset.attachments import RecordedFile, pieces_of
-from ....media.dataset.file_list import ListedFile
-from ....media.files.atomic_write import Durability, write_file
-from ....media.files.bounded_read import read_file
-from ....media.files.cut_short import is_cut_short
-from ....media.files.listed_paths import clashing, with_folders
-from ....media.files.synced import sync_files
-from ....media.system.file_access import NO_LINK_OR_WAIT, is_too_long, open_descriptor, valid_file_name
+from facechain.media.dataset.attachments import RecordedFile, pieces_of
+from facechain.media.dataset.file_list import ListedFile
+from facechain.media.files.atomic_write import Durability, write_file
+from facechain.media.files.bounded_read import read_file
+from facechain.media.files.cut_short import is_cut_short
+from facechain.media.files.listed_paths import clashing, with_folders
+from facechain.media.files.synced import sync_files
+from facechain.media.system.file_access import NO_LINK_OR_WAIT, is_too_long, open_descriptor, valid_file_name
 
 IN_THE_WAY: Final = (
     "a changed file, a link or a name that clashes or is illegal here is in the way, and was left as it is; "

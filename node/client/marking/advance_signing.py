@@ -14,26 +14,32 @@ from __future__ import annotations
 from itertools import count, groupby
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.enums_and_permissions import Kind
-from ..base.asyncio_bridge import in_thread
-from ..batch.provenance_stages import MODEL_LABEL
-from ..submitting.batch_splitting_and_receipts import part_header, split
-from ..submitting.outbox import Draft, Outbox
-from ..submitting.sequence_numbers import next_sequence
-from ..submitting.statement_signing import sign_now, status_if_held
-from ..submitting.withdrawn_models import ModelWithdrawnError, check_models, known_stages, named_stages
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.batch.provenance_stages import MODEL_LABEL
+from facechain.node.client.submitting.batch_splitting_and_receipts import part_header, split
+from facechain.node.client.submitting.outbox import Draft, Outbox
+from facechain.node.client.submitting.sequence_numbers import next_sequence
+from facechain.node.client.submitting.statement_signing import sign_now, status_if_held
+from facechain.node.client.submitting.withdrawn_models import (
+    ModelWithdrawnError,
+    check_models,
+    known_stages,
+    named_stages,
+)
+
 from .batch_drafts import draft_of, keep_in_outbox
 from .queue import RUN_NUMBERS, BatchKey, ImageQueue, PendingBatch
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.image_records import Record
-    from ....consensus.params import Genesis
-    from ....consensus.payloads import AnyPayload
-    from ....consensus.statement import BatchHeader, Statement
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.image_records import Record
+    from facechain.consensus.params import Genesis
+    from facechain.consensus.payloads import AnyPayload
+    from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.node.client.base.low_level_client import NodeApi
 
 IMAGES_MAX: Final = RUN_NUMBERS
 """Maximum number of queued images whose registrations are signed ahead of being sent.
@@ -95,7 +101,7 @@ class AdvanceSigner:
         Return (batch, queue id of its last image, its images) for each. An image is given as its record and
         its perceptual hash.
         """
-        from ....consensus.image_records import NO_CLUSTER, Record
+        from facechain.consensus.image_records import NO_CLUSTER, Record
 
         rows = self._queue.rows(
             f"SELECT {_SAME_BATCH}, id, pixel_hash, file_hash, number, look FROM images "  # noqa: S608 - a constant
@@ -149,7 +155,7 @@ def use_advance_signatures(queue: ImageQueue, author: bytes) -> None:
     then copied to the outbox, the folder from which batches are sent. The caller must hold the queue's
     `delivery_lock`. The call can safely be repeated after a crash.
     """
-    from ....consensus.statement import Statement
+    from facechain.consensus.statement import Statement
 
     rows = queue.rows("SELECT first, last, images, slot, content FROM signed_in_advance")
     for (first, last, images), signed in groupby(rows, key=lambda row: row[:3]):

@@ -9,14 +9,16 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError
-from ..submitting.thumbnails_and_privacy_warnings import publication_of
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.submitting.thumbnails_and_privacy_warnings import publication_of
+
 from .queue import BatchKey
 from .queue_move_after_key_rotation import take_over
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .queue import ImageQueue
     from .queue_move_after_key_rotation import KeyLineage
 

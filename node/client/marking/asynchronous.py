@@ -15,21 +15,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.errors import (
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.errors import (
     AlreadyWatermarkedError,
     CertificateError,
     MarkError,
     SigningError,
     WatermarkImpossibleError,
 )
-from ....media.marks.generator_model import Model
-from ...settings.data_dir import DataDir
-from ..auditing.trust.trust_store import read_network
-from ..base.api_tokens import api_token
-from ..base.asyncio_bridge import in_thread
-from ..base.checkpoint_status import MARGIN_BLOCKS
-from ..base.errors import (
+from facechain.media.marks.generator_model import Model
+from facechain.node.client.auditing.trust.trust_store import read_network
+from facechain.node.client.base.api_tokens import api_token
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.errors import (
     CheckFailedError,
     ClientError,
     NotFoundError,
@@ -38,11 +37,13 @@ from ..base.errors import (
     UnreachableError,
     UsageError,
 )
-from ..base.hash_parsing import read_digest
-from ..base.low_level_client import POLL_SECONDS, NodeApi
-from ..base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
-from ..submitting.key_rotation_lookup import successors
-from ..submitting.statement_signing import Author, status_if_held
+from facechain.node.client.base.hash_parsing import read_digest
+from facechain.node.client.base.low_level_client import POLL_SECONDS, NodeApi
+from facechain.node.client.base.node_url import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from facechain.node.client.submitting.key_rotation_lookup import successors
+from facechain.node.client.submitting.statement_signing import Author, status_if_held
+from facechain.node.settings.data_dir import DataDir
+
 from .mark_and_queue_image import Markable as Markable  # noqa: PLC0414 - exported
 from .mark_and_queue_image import MarkRequest, mark_and_queue
 from .queue import BacklogLimits, ImageQueue, queue_folder
@@ -51,8 +52,8 @@ from .recognize_own_images import ASK_SECONDS, OwnImageFinder
 from .results import ImageReceipt, MarkedImage
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....media.marks.marker import Marker, MarkOptions
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.media.marks.marker import Marker, MarkOptions
 
 BACKLOG_MAX: Final = 250_000
 BACKLOG_BYTES_MAX: Final = 8 * 2**30
@@ -152,7 +153,7 @@ class AsyncMarkingClient:
         self._marking: set[asyncio.Task[MarkedImage]] = set()
 
     async def __aenter__(self) -> Self:
-        from ....media.marks.marker_from_certificate import open_marker
+        from facechain.media.marks.marker_from_certificate import open_marker
 
         async with AsyncExitStack() as stack:
             signing = open_marker(
@@ -272,7 +273,7 @@ class AsyncMarkingClient:
             return asyncio.run_coroutine_threadsafe(question(parts.api), loop).result(2 * ASK_SECONDS)
 
         def work() -> MarkedImage:
-            from ....media.marks.manifest_builder import Origin
+            from facechain.media.marks.manifest_builder import Origin
 
             with _client_errors():
                 origin = Origin(network=parts.author.network_id, author=self._key.public, model=request.model)
@@ -423,7 +424,7 @@ def _publication(*, publish: bool, perceptual_hash: bool) -> Publication:
 @contextmanager
 def _client_errors() -> Iterator[None]:
     """Convert errors from marking an image: signing failures to RefusedError, and invalid input to UsageError."""
-    from ....media.pixels.pixel_hashing import ImageRejected
+    from facechain.media.pixels.pixel_hashing import ImageRejected
 
     try:
         yield

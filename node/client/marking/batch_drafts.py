@@ -4,13 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....consensus.base.hashing import sha256
-from ....consensus.withhold_or_erase_requests import Publication
-from ..batch.provenance_stages import MODEL_LABEL, StageDraft, mark_composite, mark_unpublished, model_stage
-from ..submitting.outbox import Draft, Outbox, OutboxBatch
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.node.client.batch.provenance_stages import (
+    MODEL_LABEL,
+    StageDraft,
+    mark_composite,
+    mark_unpublished,
+    model_stage,
+)
+from facechain.node.client.submitting.outbox import Draft, Outbox, OutboxBatch
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Record, Records
+    from facechain.consensus.image_records import Record, Records
+
     from .queue import ImageQueue, PendingBatch
 
 
@@ -22,8 +29,8 @@ def draft_of(
     `images` has each image's record (its exact hashes) and perceptual hash. `author` is the public key that
     will sign.
     """
-    from ....consensus.image_records import Records
-    from ....consensus.statement import seed_commitment
+    from facechain.consensus.image_records import Records
+    from facechain.consensus.statement import seed_commitment
 
     records = Records.of(record for record, _ in images)
     publication = batch.kind.publication

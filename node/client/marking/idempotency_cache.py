@@ -16,8 +16,9 @@ from typing import Final
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 
-from ....consensus.base.hashing import sha256
-from ..base.errors import UsageError
+from facechain.consensus.base.hashing import sha256
+from facechain.node.client.base.errors import UsageError
+
 from .results import MarkedImage
 
 KEPT_MS: Final = 86_400_000

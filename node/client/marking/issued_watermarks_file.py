@@ -15,10 +15,10 @@ import os
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import sync_folder
-from ....media.system.file_access import open_descriptor, sync_descriptor
-from ....media.watermark.registration_code import CODE_BYTES, watermark_code
-from ..submitting.outbox import PRIVATE_MODE
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.system.file_access import open_descriptor, sync_descriptor
+from facechain.media.watermark.registration_code import CODE_BYTES, watermark_code
+from facechain.node.client.submitting.outbox import PRIVATE_MODE
 
 FILE: Final = "watermarks"
 COMPOSITES_FILE: Final = "composites"

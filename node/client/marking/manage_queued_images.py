@@ -15,19 +15,20 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....consensus.withhold_or_erase_requests import Erasure
-from ..base.asyncio_bridge import in_thread
-from ..base.checkpoint_status import MARGIN_BLOCKS
-from ..base.errors import CheckFailedError
-from ..base.low_level_client import POLL_SECONDS
-from ..submitting.outbox import Outbox
-from ..submitting.pending_erasures import PendingErasures, WaitingImage
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.base.low_level_client import POLL_SECONDS
+from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.pending_erasures import PendingErasures, WaitingImage
+
 from .queue import ImageQueue, open_queues, queue_folder, queue_folders
 from .queue_delivery import QueueKey, QueueSender
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..submitting.withdrawal_targets import WithdrawalTarget
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, TypeAlias
 
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.watermark.registration_code import split_code, watermark_code
-from ..base.errors import UsageError
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.watermark.registration_code import split_code, watermark_code
+from facechain.node.client.base.errors import UsageError
+
 from .idempotency_cache import RepeatableRequest
 from .queue import BacklogLimits, BatchKey, ImageQueue, QueuedImage
 from .queue_delivery import now_ms
@@ -19,8 +20,8 @@ if TYPE_CHECKING:
     from numpy.typing import ArrayLike
     from PIL.Image import Image
 
-    from ....media.marks.generator_model import Model
-    from ....media.marks.marker import MarkedImageData, Marker, MarkOptions
+    from facechain.media.marks.generator_model import Model
+    from facechain.media.marks.marker import MarkedImageData, Marker, MarkOptions
 
 Markable: TypeAlias = "Image | ArrayLike | bytes"
 """A PIL image, an array, or the bytes of an image file."""
@@ -135,9 +136,9 @@ def mark_and_queue(
 def _entry(
     marked: MarkedImageData, kind: BatchKey, seed: bytes, number: int, *, keep_references: bool
 ) -> QueuedImage:
-    from ....consensus.image_records import NO_CLUSTER, Record
-    from ....media.matching.private_image_thumbnail import make_reference
-    from ....media.pixels.pixel_hashing import file_hash
+    from facechain.consensus.image_records import NO_CLUSTER, Record
+    from facechain.media.matching.private_image_thumbnail import make_reference
+    from facechain.media.pixels.pixel_hashing import file_hash
 
     record = Record(
         pixel_hash=marked.pixel_hash,
@@ -163,7 +164,7 @@ def _entry(
 
 def _is_composite(image: Markable, options: MarkOptions | None) -> bool:
     """Return whether the caller's options or the file's own metadata declare an image only partly AI-generated."""
-    from ....media.marks.source_type_writer import SourceType, states_composite
+    from facechain.media.marks.source_type_writer import SourceType, states_composite
 
     if options is not None and options.source_type == SourceType.COMPOSITE:
         return True
@@ -175,9 +176,9 @@ def _check(marker: Marker, image: Markable, form: str | None, quality: int | Non
 
     An image that is given as a file's bytes must keep its own format and quality.
     """
-    from ....media.marks.encode_image import Encoding, plain_image
-    from ....media.pixels.frames import decoding, open_checked
-    from ....media.pixels.limits import check_container
+    from facechain.media.marks.encode_image import Encoding, plain_image
+    from facechain.media.pixels.frames import decoding, open_checked
+    from facechain.media.pixels.limits import check_container
 
     if not isinstance(image, bytes | bytearray | memoryview):
         encoding, plain = Encoding.of(form or "png", quality), plain_image(image)

@@ -26,12 +26,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.files.atomic_write import sync_folder
-from ....media.files.locks import file_lock
-from ....media.marks.generator_model import Model
-from ..base.errors import RefusedError
-from ..submitting.outbox import FOLDER, PRIVATE_MODE
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.files.locks import file_lock
+from facechain.media.marks.generator_model import Model
+from facechain.node.client.base.errors import RefusedError
+from facechain.node.client.submitting.outbox import FOLDER, PRIVATE_MODE
+
 from .idempotency_cache import forget_old_results
 from .queue_schema import VERSION as VERSION  # noqa: PLC0414 - exported
 from .queue_schema import prepare_database
@@ -39,7 +40,7 @@ from .watermark_counter import RUN_NUMBERS as RUN_NUMBERS  # noqa: PLC0414 - exp
 from .watermark_counter import WatermarkCounter
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Record
+    from facechain.consensus.image_records import Record
 
 DATABASE: Final = "queue.sqlite"
 LOCK_RETRY_SECONDS: Final = 0.25
@@ -330,7 +331,7 @@ class ImageQueue:
 
     def images_of(self, batch: PendingBatch) -> list[tuple[Record, bytes]]:
         """Return the record and the perceptual hash of each image of a batch, in order."""
-        from ....consensus.image_records import NO_CLUSTER, Record
+        from facechain.consensus.image_records import NO_CLUSTER, Record
 
         query = "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id"
         return [

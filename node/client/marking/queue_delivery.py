@@ -17,18 +17,25 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.exit_codes import ReportedError
-from ....consensus.withhold_or_erase_requests import Erasure, Publication
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError, RefusedError, UnreachableError, UsageError
-from ..base.node_requests import NodeBusy, NodeRefused
-from ..submitting.key_rotation_lookup import NO_ROLE
-from ..submitting.outbox import Outbox
-from ..submitting.pending_erasures import PendingErasures
-from ..submitting.pieces import image_in_pieces
-from ..submitting.statement_signing import check_network, status_if_held
-from ..submitting.submitter import Submitter
-from ..submitting.withdrawn_models import ModelWithdrawnError
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import (
+    ClientError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
+from facechain.node.client.base.node_requests import NodeBusy, NodeRefused
+from facechain.node.client.submitting.key_rotation_lookup import NO_ROLE
+from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.pending_erasures import PendingErasures
+from facechain.node.client.submitting.pieces import image_in_pieces
+from facechain.node.client.submitting.statement_signing import check_network, status_if_held
+from facechain.node.client.submitting.submitter import Submitter
+from facechain.node.client.submitting.withdrawn_models import ModelWithdrawnError
+
 from .advance_signing import AdvanceSigner, use_advance_signatures
 from .already_marked_files import check_resent_files
 from .batch_drafts import keep_in_outbox
@@ -36,10 +43,11 @@ from .queue import delivery_lock
 from .queue_move_after_key_rotation import KeyLineage, take_over
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.params import Genesis
-    from ....media.marks.generator_model import Model
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .queue import BatchKey, ImageQueue, PendingBatch
 
 TICK_SECONDS: Final = 0.25

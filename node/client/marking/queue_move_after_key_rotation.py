@@ -14,16 +14,17 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....media.files.atomic_write import write_durably
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError
-from ..submitting.key_rotation_lookup import predecessors
-from ..submitting.outbox import HASH_BYTES, Outbox
-from ..submitting.pending_erasures import PendingErasures
+from facechain.media.files.atomic_write import write_durably
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.submitting.key_rotation_lookup import predecessors
+from facechain.node.client.submitting.outbox import HASH_BYTES, Outbox
+from facechain.node.client.submitting.pending_erasures import PendingErasures
+
 from .queue import DATABASE, ImageQueue, delivery_lock, keys_with_backlog
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 FILE: Final = "predecessors"
 IMAGES_AT_ONCE: Final = 1_000

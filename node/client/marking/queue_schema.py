@@ -6,8 +6,8 @@ import sqlite3
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import sync_folder
-from ..base.errors import CheckFailedError
+from facechain.media.files.atomic_write import sync_folder
+from facechain.node.client.base.errors import CheckFailedError
 
 VERSION: Final = 1
 

@@ -13,25 +13,26 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
-from ....consensus.base.errors import DecodeError
-from ....consensus.base.exit_codes import ReportedError
-from ....media.files.file_sources import read_path
-from ....media.watermark.registration_code import (
+from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.exit_codes import ReportedError
+from facechain.media.files.file_sources import read_path
+from facechain.media.watermark.registration_code import (
     NUMBERING_BYTES_MAX,
     NUMBERING_FILE,
     Numbering,
     watermark_code,
 )
-from ..base.errors import ClientError
-from ..submitting.key_rotation_lookup import predecessors
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.submitting.key_rotation_lookup import predecessors
+
 from .issued_watermarks_file import CLASSIFIED_FILE, has_issued, is_composite, record_codes, record_composite
 from .queue import DATABASE, ImageQueue, queue_folder
 from .queue_move_after_key_rotation import saved_predecessors
 
 if TYPE_CHECKING:
-    from ..base.image_responses import Registration
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.image_responses import Registration
+    from facechain.node.client.base.low_level_client import NodeApi
 
 UNNAMED: Final = "unnamed"
 """The name of the folder that records the watermarks which `facechain mark` made without a signing key (`--author`).

@@ -7,12 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from ..base.blocking_wrapper import BlockingClient, blocking
-from ..base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.blocking_wrapper import BlockingClient, blocking
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+
 from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, AsyncMarkingClient
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
+    from facechain.consensus.base.signing import LedgerKey
 
 
 class MarkingClient(BlockingClient[AsyncMarkingClient]):

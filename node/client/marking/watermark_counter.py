@@ -20,7 +20,8 @@ import sqlite3
 from pathlib import Path
 from typing import Final
 
-from ....media.watermark.registration_code import NUMBERS
+from facechain.media.watermark.registration_code import NUMBERS
+
 from .issued_watermarks_file import CLASSIFIED_FILE, FILE, record_codes
 
 RUN_NUMBERS: Final = 8_192

@@ -6,20 +6,27 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.hashing import sha256
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.withhold_or_erase_requests import Erasure
-from ....media.dataset.attachments import ATTACHMENTS_RECORD, AttachmentKind, RecordedFile, recorded_files
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError, RefusedError, UsageError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.dataset.attachments import (
+    ATTACHMENTS_RECORD,
+    AttachmentKind,
+    RecordedFile,
+    recorded_files,
+)
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError, UsageError
+
 from .batch_parts import all_parts
 from .outbox_archive import with_archived
 from .pending_erasures import PendingErasures
 from .withdrawal_targets import claims_of, is_administrator
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+
     from .outbox import Outbox, OutboxBatch
     from .statement_signing import Author
     from .withdrawal_targets import WithdrawalTarget

@@ -14,22 +14,23 @@ from functools import cached_property
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
 
-from ....media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
-from ....media.dataset.file_list import FileList, FolderSummary, ListedFile
-from ....media.files.file_sources import HEAD_BYTES
-from ....media.files.image_finder import join_names
-from ....media.files.listed_paths import OWN_LIST
-from ....media.formats.identification import format_of
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
-from ..base.node_requests import NodeRefused
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from facechain.media.dataset.file_list import FileList, FolderSummary, ListedFile
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_LIST
+from facechain.media.formats.identification import format_of
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.node_requests import NodeRefused
+
 from .label_upload import state_of
 from .pieces import attach_in_pieces, fitting_count
 from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, TAKES_NO_ATTACHMENTS, UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ....media.files.file_sources import StreamSource
-    from ..base.low_level_client import NodeApi
+    from facechain.media.files.file_sources import StreamSource
+    from facechain.node.client.base.low_level_client import NodeApi
 
 CHECKED_BYTES: Final = 2**28
 """The node hashes the files that it is asked about, so one question covers at most this much, or one file."""
@@ -55,7 +56,7 @@ class PublishedFiles:
 
     @cached_property
     def _source(self) -> StreamSource:
-        from ..batch.published_folder import open_tree
+        from facechain.node.client.batch.published_folder import open_tree
 
         return self._stack.enter_context(open_tree(self._path))
 

@@ -6,15 +6,17 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from ....consensus.audit.batch_versions import version_key
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, RefusedError
-from ..base.responses import Fields
-from ..base.versions import versions_of
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.responses import Fields
+from facechain.node.client.base.versions import versions_of
+
 from .withdrawal_targets import WithdrawalTarget
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Outbox
 
 

@@ -12,16 +12,18 @@ from dataclasses import asdict, dataclass, replace
 from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
-from ..base.responses import Receipt
+from facechain.node.client.base.responses import Receipt
+
 from .upload_result import UploadResult
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Records
-    from ....consensus.params import Params
-    from ....consensus.payloads import ImageBatch
-    from ....consensus.statement import BatchHeader
-    from ....media.dataset.file_list import FolderSummary
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.image_records import Records
+    from facechain.consensus.params import Params
+    from facechain.consensus.payloads import ImageBatch
+    from facechain.consensus.statement import BatchHeader
+    from facechain.media.dataset.file_list import FolderSummary
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .outbox import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
@@ -56,9 +58,10 @@ def make_draft(
 
     The batch is private if the folder declares it so, or if `private` or `sealed` (upload encrypted) is set.
     """
-    from ....consensus.statement import seed_commitment
-    from ....media.dataset.label_digest import without_digest
-    from ..batch.provenance_stages import mark_composite, mark_unpublished
+    from facechain.consensus.statement import seed_commitment
+    from facechain.media.dataset.label_digest import without_digest
+    from facechain.node.client.batch.provenance_stages import mark_composite, mark_unpublished
+
     from .outbox import Draft
 
     public = folder.public and not private and not sealed
@@ -126,9 +129,9 @@ class Part:
 
 def records_per_part(params: Params, *, public: bool) -> int:
     """Return how many images one statement can register within the network's size limits."""
-    from ....consensus.image_records import RECORD_BYTES
-    from ....consensus.payloads import MAX_BATCH_RECORDS
-    from ....media.pixels.perceptual_hashing import HASH_BYTES
+    from facechain.consensus.image_records import RECORD_BYTES
+    from facechain.consensus.payloads import MAX_BATCH_RECORDS
+    from facechain.media.pixels.perceptual_hashing import HASH_BYTES
 
     limit = min(params.max_statement_bytes, params.max_author_bytes, params.max_body_bytes)
     each = RECORD_BYTES + (HASH_BYTES if public else 0)
@@ -141,9 +144,9 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
     The images in one statement must share their width, their height, the seed of their watermarks and their
     model's stage.
     """
-    from ....consensus.image_records import RECORD_BYTES, Records
-    from ....consensus.payloads import ImageBatch
-    from ....consensus.statement import seed_commitment
+    from facechain.consensus.image_records import RECORD_BYTES, Records
+    from facechain.consensus.payloads import ImageBatch
+    from facechain.consensus.statement import seed_commitment
 
     most = records_per_part(params, public=draft.public)
     parts: list[Part] = []
@@ -190,8 +193,8 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
     The header refers to earlier statements about how the images were made, such as the model's training.
     `ids` maps the labels of those statements to their ids.
     """
-    from ....consensus.statement import ABSENT, BatchHeader, group_id
-    from ..batch.provenance_stages import resolve
+    from facechain.consensus.statement import ABSENT, BatchHeader, group_id
+    from facechain.node.client.batch.provenance_stages import resolve
 
     def reference(name: str | None) -> bytes:
         return ABSENT if name is None else resolve(name, ids)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.model_terms import TERMS
-from ..base.errors import UsageError
+from facechain.consensus.audit.model_terms import TERMS
+from facechain.node.client.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Draft
 
 

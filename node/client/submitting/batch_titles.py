@@ -5,11 +5,12 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ....media.dataset.title import title_in
-from ..base.errors import ClientError, UsageError
+from facechain.media.dataset.title import title_in
+from facechain.node.client.base.errors import ClientError, UsageError
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Draft
 
 

@@ -12,9 +12,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.withhold_or_erase_requests import Publication
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
+
 from .attachment_erasure import erasure_name
 from .attachment_upload import PublishedFiles, send_folder, send_list
 from .file_upload import Progress, send_objects
@@ -23,9 +24,10 @@ from .thumbnails_and_privacy_warnings import send_references
 from .upload_result import KEPT_BACK, LABELS_ERASED, PRIVATE, UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .batch_splitting_and_receipts import Part, StatementProgress
     from .outbox import Draft, OutboxBatch
 
@@ -171,6 +173,6 @@ class BatchUpload:
             self.warnings.append(f"the published labels were {self.result.labels}")
 
     def _content_key(self) -> bytes:
-        from ...keys.image_encryption import content_key
+        from facechain.node.keys.image_encryption import content_key
 
         return content_key(self.author(), self.draft.manifest_hash)

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ..base.errors import CheckFailedError, UsageError
+from facechain.node.client.base.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import Proposals, Roles
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import Proposals, Roles
 
 
 async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
@@ -23,9 +23,9 @@ async def note_with_key_name(client: NodeApi, name: str, note: str, *, role: str
     Raises:
         UsageError: the name is invalid or resembles another key's, or the key already has the role.
     """
-    from ....consensus.audit.key_names import NAMED_ROLES, with_name
-    from ....consensus.base.errors import DecodeError
-    from ....consensus.enums_and_permissions import Role
+    from facechain.consensus.audit.key_names import NAMED_ROLES, with_name
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.consensus.enums_and_permissions import Role
 
     if Role[role.upper()] not in NAMED_ROLES:
         raise UsageError(f"--name applies only to the roles producer and submitter, not to {role}")
@@ -81,7 +81,7 @@ def _confusable_name(name: str, subject: bytes, roles: Roles, proposals: Proposa
     `subject` is the key that is to be named, so its own name is ignored. The names in `roles` are searched,
     and also those in `proposals` if that is given.
     """
-    from ....consensus.audit.key_names import confusable_name
+    from facechain.consensus.audit.key_names import confusable_name
 
     known = [(entry.key, entry.name) for entry in roles.entries]
     known += [] if proposals is None else [(item.subject, item.name) for item in proposals.entries]

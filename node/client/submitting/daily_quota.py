@@ -9,20 +9,22 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.batch_versions import version_key
-from ....consensus.statement import group_id
-from ....consensus.upgrade import blocks_of_days
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
-from ..base.responses import DailyQuota
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.statement import group_id
+from facechain.consensus.upgrade import blocks_of_days
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.responses import DailyQuota
+
 from .batch_parts import clustering_details
 from .batch_splitting_and_receipts import STATEMENT_OVERHEAD_BYTES, split
 from .thumbnails_and_privacy_warnings import publication_of
 
 if TYPE_CHECKING:
-    from ....consensus.params import Params
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.params import Params
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .batch_splitting_and_receipts import Part
     from .outbox import Draft
 

@@ -12,19 +12,20 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.base.hashing import sha256
-from ....consensus.image_records import Records
-from ....consensus.payloads import ImageBatch
-from ....consensus.statement import Statement
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.batch_file import read_batch_file
-from ....media.dataset.layout import BATCH_FILE, MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
-from ....media.dataset.published_model import MODEL_FILES, PublishedModel
-from ....media.dataset.registration_file import read_registration
-from ....media.errors import FileRejected
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.image_records import Records
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.batch_file import read_batch_file
+from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, PUBLISHED_LABELS_FILE, RECORDS_FILE
+from facechain.media.dataset.published_model import MODEL_FILES, PublishedModel
+from facechain.media.dataset.registration_file import read_registration
+from facechain.media.errors import FileRejected
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError
+
 from .file_upload import files_at_node
 from .label_upload import labels_at_node
 from .lost_batches import batch_height
@@ -33,7 +34,8 @@ from .thumbnails_and_privacy_warnings import publication_of
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Outbox, OutboxBatch
 
 DAMAGE: Final = (CheckFailedError, DecodeError, FileRejected, OSError, KeyError, TypeError, ValueError)

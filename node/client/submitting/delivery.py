@@ -17,16 +17,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.audit.batch_versions import version_key
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.withhold_or_erase_requests import Erasure, Publication
-from ....media.dataset.attachments import ATTACHMENTS_RECORD
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
-from ..base.links import batch_link
-from ..base.node_requests import NodeRefused
-from ..base.responses import Receipt
-from ..base.retries import is_line_failure
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.responses import Receipt
+from facechain.node.client.base.retries import is_line_failure
+
 from .attachment_erasure import erasure_name
 from .batch_parts import clustering_details, registered_parts
 from .batch_splitting_and_receipts import (
@@ -61,14 +62,15 @@ from .withdrawn_models import ModelWithdrawnError, check_models, known_stages, n
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.params import Genesis
-    from ....consensus.payloads import AnyPayload
-    from ....consensus.statement import BatchHeader, Statement
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
-    from ..batch.batch_reader import BatchFolder
-    from ..batch.provenance_stages import StageDraft
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.params import Genesis
+    from facechain.consensus.payloads import AnyPayload
+    from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.batch.batch_reader import BatchFolder
+    from facechain.node.client.batch.provenance_stages import StageDraft
+
     from .outbox import Draft, Outbox, OutboxBatch
 
 POLL_SECONDS: Final = 0.25
@@ -227,7 +229,7 @@ class BatchDelivery:
 
     async def resend(self, statement: Statement) -> None:
         """Send one of the `lost_statements`, after using up the free sequence numbers below it."""
-        from ....consensus.payloads import Cancel
+        from facechain.consensus.payloads import Cancel
 
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         async with signing_lock(self._outbox.root, statement.author):
@@ -381,7 +383,7 @@ class BatchDelivery:
         return draft
 
     def _update_receipt(self) -> SubmissionReceipt:
-        from ....consensus.statement import group_id
+        from facechain.consensus.statement import group_id
 
         self.receipt = SubmissionReceipt(
             network=self.genesis.network_id,
@@ -494,7 +496,7 @@ class BatchDelivery:
         seed, and a node uses it to find an image by its watermark. And it must be the same part of the same version,
         since a part of another batch would leave a gap in this one.
         """
-        from ....consensus.statement import ABSENT
+        from facechain.consensus.statement import ABSENT
 
         try:
             batch = (await self._client.statement(statement_id)).content.get("batch")
@@ -516,7 +518,7 @@ class BatchDelivery:
 
     async def _has_other_labels(self, batch: dict[str, Any]) -> bool:
         """Return whether an earlier registration commits to other labels, or does not publish those that this one does."""
-        from ....media.dataset.label_digest import DIGEST_DETAIL
+        from facechain.media.dataset.label_digest import DIGEST_DETAIL
 
         own, clustering = self.draft.labels_digest, batch.get("clustering")
         if own is None or not isinstance(clustering, str):
@@ -582,7 +584,7 @@ class BatchDelivery:
 
     async def _check_not_withdrawn(self, item: StatementProgress, payload: AnyPayload) -> None:
         """Raise BatchWithdrawn if the statement was sent before, and sending it again could undo a withdrawal."""
-        from ....consensus.payloads import ImageBatch
+        from facechain.consensus.payloads import ImageBatch
 
         if lost := item.id or self._earlier_ids.get(item.slot):
             erased: set[int | None] = set()

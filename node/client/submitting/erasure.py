@@ -14,10 +14,17 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.withhold_or_erase_requests import Erasure
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+    UsageError,
+)
+
 from .attachment_erasure import attachment_warnings
 from .batch_parts import target_parts
 from .key_rotation_lookup import predecessors
@@ -35,9 +42,10 @@ from .withdrawal_targets import (
 )
 
 if TYPE_CHECKING:
-    from ..base.listing_responses import ImageStatus
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
+    from facechain.node.client.base.listing_responses import ImageStatus
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+
     from .outbox import Outbox, OutboxBatch
     from .statement_signing import Author
 
@@ -154,7 +162,7 @@ async def _send(
 
 def _remember(outbox: Outbox, sent: dict[Erasure, StatementStatus]) -> None:
     """Record the requests about this outbox's batches, so that sending a lost batch again repeats its erasures."""
-    from ....consensus.image_records import RECORD_BYTES, Records
+    from facechain.consensus.image_records import RECORD_BYTES, Records
 
     for group in with_archived(outbox):
         with suppress(CheckFailedError, FileNotFoundError, KeyError):  # a damaged batch cannot be sent either
@@ -196,7 +204,7 @@ def _request_for(group: OutboxBatch, file_hash: bytes) -> Erasure | None:
 
     Return None if the statement that registers this file has not been signed yet.
     """
-    from ....consensus.payloads import ImageBatch
+    from facechain.consensus.payloads import ImageBatch
 
     for path in sorted(group.path.glob("part-*.statement")):
         statement = group.statement(path.stem)

@@ -18,20 +18,22 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from ....consensus.withhold_or_erase_requests import FileState
-from ...wire.limits import MAX_FILE_BYTES
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError, RefusedError
-from ..base.low_level_client import LOOK_UPS_PER_REQUEST
-from ..base.node_requests import NodeRefused, NotANode
-from ..base.retries import is_line_failure
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
+from facechain.node.client.base.node_requests import NodeRefused, NotANode
+from facechain.node.client.base.retries import is_line_failure
+from facechain.node.wire.limits import MAX_FILE_BYTES
+
 from .pieces import fitting_count, image_in_pieces
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Records
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.image_records import Records
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .attachment_upload import PublishedFiles
     from .outbox import Draft
 
@@ -137,11 +139,11 @@ def _file_reader(
 
     If files were erased, `remaining` has the others. Raise ClientError if the folder has another batch.
     """
-    from ..batch.batch_reader import read_image_files
+    from facechain.node.client.batch.batch_reader import read_image_files
 
     hashes, is_same, read = records.file_hashes(), folder.records == records, read_image_files
     if content_key is not None:
-        from ..batch.encryption import read_encrypted_files
+        from facechain.node.client.batch.encryption import read_encrypted_files
 
         is_same = folder.manifest_hash == draft.manifest_hash
         read = partial(read_encrypted_files, content_key)
@@ -198,7 +200,7 @@ async def files_at_node(client: NodeApi, digests: Sequence[bytes]) -> UploadStat
 
 async def read_again(draft: Draft) -> BatchFolder:
     """Read a batch's images from disk again, to resume an interrupted upload. Raise ClientError if that is impossible."""
-    from ..batch.batch_reader import read_batch
+    from facechain.node.client.batch.batch_reader import read_batch
 
     if draft.is_list:
         raise ClientError(

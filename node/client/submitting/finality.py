@@ -6,12 +6,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ..base.errors import CheckFailedError
+from facechain.node.client.base.errors import CheckFailedError
+
 from .statement_signing import status_if_held
 
 if TYPE_CHECKING:
-    from ..base.checkpoint_status import Checkpoints, Overdue
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
+    from facechain.node.client.base.low_level_client import NodeApi
 
 POLL_SECONDS: Final = 1.0
 REPORTED_BLOCKS: Final = 256

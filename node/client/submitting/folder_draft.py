@@ -6,9 +6,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ....media.dataset.folder_damage import REPAIR_ADVICE, has_short_description, is_damaged
-from ....media.dataset.registration_file import read_registration
-from ....media.files.image_finder import join_names
+from facechain.media.dataset.folder_damage import REPAIR_ADVICE, has_short_description, is_damaged
+from facechain.media.dataset.registration_file import read_registration
+from facechain.media.files.image_finder import join_names
+
 from .deletion import DAMAGE
 from .outbox import Draft, Outbox
 

@@ -8,17 +8,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....consensus.base.hashing import sha256
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.card import add_registration, set_title
-from ....media.dataset.layout import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, REGISTRATION_FILE
-from ....media.dataset.registration_file import (
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.card import add_registration, set_title
+from facechain.media.dataset.layout import BATCH_FILE, MANIFEST_FILE, RECORDS_FILE, REGISTRATION_FILE
+from facechain.media.dataset.registration_file import (
     FORMAT,
     FolderRegistration,
     read_registration,
     write_registration,
 )
-from ....media.errors import FileRejected
+from facechain.media.errors import FileRejected
 
 if TYPE_CHECKING:
     from .batch_splitting_and_receipts import SubmissionReceipt

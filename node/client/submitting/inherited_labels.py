@@ -10,11 +10,12 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.batch_versions import predecessor_in
-from ....media.dataset.attachments import recorded_files
-from ....media.dataset.title import title_in
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
+from facechain.consensus.audit.batch_versions import predecessor_in
+from facechain.media.dataset.attachments import recorded_files
+from facechain.media.dataset.title import title_in
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
+
 from .batch_parts import all_parts
 from .batch_splitting_and_receipts import split
 from .key_rotation_lookup import predecessors, stolen_since
@@ -22,8 +23,9 @@ from .label_upload import labels_at_node, state_of
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .outbox import Draft
 
 

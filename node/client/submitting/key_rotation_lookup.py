@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ..base.responses import Fields, RoleHolding
+from facechain.node.client.base.responses import Fields, RoleHolding
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 NO_ROLE: Final = "unauthorized-author"
 """The error code with which a node refuses a statement because its signing key lacks the required role."""

@@ -8,17 +8,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....media.dataset.layout import PUBLISHED_LABELS_FILE
-from ....media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
-from ....media.errors import FileRejected
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError
-from ..base.node_requests import NotANode
+from facechain.media.dataset.layout import PUBLISHED_LABELS_FILE
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFile
+from facechain.media.errors import FileRejected
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, NotFoundError
+from facechain.node.client.base.node_requests import NotANode
+
 from .pieces import attach_in_pieces
 from .upload_result import LABELS_HELD, LABELS_NOT_TAKEN, LABELS_REFUSED, UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 _STATES: Final = {
     "object-not-available": UploadState.FAILED,
@@ -93,7 +94,7 @@ async def _lacks(client: NodeApi, batch: bytes) -> bool:
 
 
 def _read(folder: Path, recorded: RecordedFile) -> bytes | None:
-    from ..batch.batch_reader import read_produced_file
+    from facechain.node.client.batch.batch_reader import read_produced_file
 
     try:
         return recorded.original(read_produced_file(folder, PUBLISHED_LABELS_FILE, FILE_BYTES_MAX + 1))

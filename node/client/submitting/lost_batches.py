@@ -17,12 +17,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.base.errors import DecodeError
-from ....media.files.atomic_write import write_durably
-from ....media.files.synced import sync_files
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
-from ..base.responses import Fields
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.files.atomic_write import write_durably
+from facechain.media.files.synced import sync_files
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.responses import Fields
+
 from .file_upload import files_at_node
 from .outbox_archive import OutboxArchive, with_archived
 from .statement_signing import status_if_held
@@ -30,7 +31,8 @@ from .upload_result import ATTACHMENTS_HELD, UploadResult, UploadState
 from .withdrawal_targets import is_administrator
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Draft, Outbox, OutboxBatch
 
 FINAL_FILE: Final = "final"

@@ -9,14 +9,16 @@ from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
-from ..base.errors import ClientError
+from facechain.node.client.base.errors import ClientError
+
 from .attachment_upload import not_uploaded, send_attachments
 from .label_upload import state_of
 from .upload_result import ATTACHMENTS_HELD, KEPT_BACK, UploadResult, UploadState
 
 if TYPE_CHECKING:
-    from ....media.dataset.published_model import PublishedModel
-    from ..base.low_level_client import NodeApi
+    from facechain.media.dataset.published_model import PublishedModel
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .file_upload import Progress
 
 
@@ -51,7 +53,7 @@ async def send_model(
 @contextmanager
 def _open(folder: Path, name: str) -> Iterator[IO[bytes]]:
     """Open a file of a batch folder or its zip archive, which may have the folder itself at its top."""
-    from ..batch.published_folder import open_tree
+    from facechain.node.client.batch.published_folder import open_tree
 
     if folder.exists():
         with open_tree(folder) as source:

@@ -31,29 +31,28 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.audit.batch_versions import predecessor_in, version_key
+from facechain.consensus.audit.model_terms import image_terms, model_terms
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.built_in_generators import (
     is_provable,
 )
-
-from ....consensus.audit.batch_versions import predecessor_in, version_key
-from ....consensus.audit.model_terms import image_terms, model_terms
-from ....consensus.base.errors import DecodeError
-from ....consensus.enums_and_permissions import StageType
-from ....consensus.withhold_or_erase_requests import Publication
-from ....media.dataset.title import title_in
-from ....media.files.atomic_write import sync_folder, write_durably
-from ....media.files.locks import file_lock
-from ....media.files.synced import make_folders
-from ....media.files.temporary import temporary_folder
-from ..base.errors import CheckFailedError, RefusedError
+from facechain.media.dataset.title import title_in
+from facechain.media.files.atomic_write import sync_folder, write_durably
+from facechain.media.files.locks import file_lock
+from facechain.media.files.synced import make_folders
+from facechain.media.files.temporary import temporary_folder
+from facechain.node.client.base.errors import CheckFailedError, RefusedError
 
 if TYPE_CHECKING:
-    from ....consensus.image_records import Records
-    from ....consensus.statement import Statement
-    from ....media.dataset.published_labels import RecordedFile
-    from ....media.dataset.published_model import PublishedModel
-    from ...settings.data_dir import DataDir
-    from ..batch.provenance_stages import StageDraft
+    from facechain.consensus.image_records import Records
+    from facechain.consensus.statement import Statement
+    from facechain.media.dataset.published_labels import RecordedFile
+    from facechain.media.dataset.published_model import PublishedModel
+    from facechain.node.client.batch.provenance_stages import StageDraft
+    from facechain.node.settings.data_dir import DataDir
 
 FORMAT: Final = "facechain-outbox-1"
 FOLDER: Final = "outbox"
@@ -131,28 +130,28 @@ class Draft:
     @property
     def labels_digest(self) -> str | None:
         """The salted digest of the batch's labels, in hex, if a stage records one."""
-        from ....media.dataset.label_digest import DIGEST_DETAIL
+        from facechain.media.dataset.label_digest import DIGEST_DETAIL
 
         return dict(self._details(self.clustering)).get(DIGEST_DETAIL)
 
     @property
     def published_labels(self) -> RecordedFile | None:
         """The file of labels that the node is to hand out, if a stage records one."""
-        from ....media.dataset.published_labels import RecordedFile
+        from facechain.media.dataset.published_labels import RecordedFile
 
         return RecordedFile.in_stage(self._details(self.clustering))
 
     @property
     def file_list(self) -> RecordedFile | None:
         """The hash and size of the batch's file list, if a stage records one."""
-        from ....media.dataset.attachments import AttachmentKind, RecordedFile
+        from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 
         return RecordedFile.in_stage(self._details(self.clustering), AttachmentKind.FILE_LIST)
 
     @property
     def published_model(self) -> PublishedModel | None:
         """The generator's file that the node is to hand out, if a stage records one."""
-        from ....media.dataset.published_model import PublishedModel
+        from facechain.media.dataset.published_model import PublishedModel
 
         return PublishedModel.in_stage(self._details(self.clustering))
 
@@ -232,8 +231,8 @@ class Draft:
 
         Raises CheckFailedError if the content is damaged. `what` names the file in that error.
         """
-        from ..batch.batch_rejection import BatchRejected
-        from ..batch.provenance_stages import read_stage_list
+        from facechain.node.client.batch.batch_rejection import BatchRejected
+        from facechain.node.client.batch.provenance_stages import read_stage_list
 
         try:
             # Outboxes of earlier releases lack these fields.
@@ -431,7 +430,7 @@ class Outbox:
         return bool(files)
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
-        from ....consensus.base.hashing import sha256
+        from facechain.consensus.base.hashing import sha256
 
         return self.root / "stages" / sha256(network + author + sha256(payload)).hex()
 
@@ -446,7 +445,7 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     The name is a hash of the author, the image hashes, the privacy level, the network if known, the
     predecessor and the file list, and any `seeds`.
     """
-    from ....consensus.base.hashing import sha256
+    from facechain.consensus.base.hashing import sha256
 
     openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
     parts = draft.author + sha256(records.packed) + bytes([openness]) + (draft.network or b"")
@@ -501,13 +500,13 @@ class OutboxBatch:
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
-        from ....consensus.image_records import Records
+        from facechain.consensus.image_records import Records
 
         return Records((self.path / "records.bin").read_bytes())
 
     def looks(self) -> tuple[bytes, ...]:
         """Return the perceptual hash of each image in the batch. The result is empty for a private batch."""
-        from ....media.pixels.perceptual_hashing import HASH_BYTES
+        from facechain.media.pixels.perceptual_hashing import HASH_BYTES
 
         try:
             packed = (self.path / "looks.bin").read_bytes()
@@ -533,7 +532,7 @@ class OutboxBatch:
 
     def statement(self, slot: str) -> Statement | None:
         """Load one of the batch's signed statements, by a name such as `part-0000`; None if it is not signed yet."""
-        from ....consensus.statement import Statement
+        from facechain.consensus.statement import Statement
 
         try:
             return Statement.decode((self.path / f"{slot}.statement").read_bytes())

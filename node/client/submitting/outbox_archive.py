@@ -13,8 +13,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import sync_folder
-from ....media.files.synced import make_folders
+from facechain.media.files.atomic_write import sync_folder
+from facechain.media.files.synced import make_folders
+
 from .outbox import PRIVATE_MODE, Outbox, OutboxBatch
 
 FOLDER: Final = "archive/v1"

@@ -13,15 +13,17 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.enums_and_permissions import StageType
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, RefusedError
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, RefusedError
+
 from .deletion import DAMAGE, Delivered, reason_to_keep
 from .lost_batches import batch_height
 from .outbox_archive import OutboxArchive
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Outbox, OutboxBatch
 
 SETTLED_BLOCKS: Final = 10_000

@@ -16,17 +16,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.withhold_or_erase_requests import Erasure
-from ....media.files.atomic_write import write_durably
-from ..base.asyncio_bridge import in_thread
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.media.files.atomic_write import write_durably
+from facechain.node.client.base.asyncio_bridge import in_thread
+
 from .outbox import HASH_BYTES
 from .statement_signing import Author, status_if_held
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
 
 
 class PendingErasures:

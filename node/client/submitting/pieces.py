@@ -11,15 +11,15 @@ from functools import partial
 from itertools import accumulate, takewhile
 from typing import IO, TYPE_CHECKING, Final
 
-from ....media.dataset.attachments import PIECE_BYTES, RecordedFile
-from ....media.files.file_sources import HEAD_BYTES
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError
-from ..base.node_requests import UPLOAD_BYTES_MIN, NodeRefused, NotANode
+from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.node_requests import UPLOAD_BYTES_MIN, NodeRefused, NotANode
 
 if TYPE_CHECKING:
-    from ....consensus.statement import Statement
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.statement import Statement
+    from facechain.node.client.base.low_level_client import NodeApi
 
 RESTARTS_MAX: Final = 2
 """How often a file is begun again because the node has lost its earlier pieces, or found them damaged."""

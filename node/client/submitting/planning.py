@@ -7,15 +7,17 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from ....consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
-from ..base.errors import UsageError
+from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL
+from facechain.node.client.base.errors import UsageError
+
 from .batch_splitting_and_receipts import make_draft, records_per_part, split
 
 if TYPE_CHECKING:
-    from ....consensus.params import Genesis
-    from ....media.dataset.file_list import FolderSummary
-    from ....media.marks.generator_model import Model
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.params import Genesis
+    from facechain.media.dataset.file_list import FolderSummary
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .delivery import Progress
     from .outbox import Draft
 
@@ -96,7 +98,7 @@ def load_batch(
     attach: Sequence[str] = (),
 ) -> BatchFolder:
     """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
-    from ..batch.batch_reader import read_batch, read_images
+    from facechain.node.client.batch.batch_reader import read_batch, read_images
 
     def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
@@ -106,7 +108,7 @@ def load_batch(
             "--attach needs --publish-folder, which makes all paths and files of the folder public"
         )
     if publish_folder:
-        from ..batch.published_folder import read_published_folder
+        from facechain.node.client.batch.published_folder import read_published_folder
 
         if not isinstance(images, Path):
             raise UsageError("only the `Path` of a folder or a zip archive can be published as a folder")
@@ -140,11 +142,11 @@ def draft_batch(
     is the signer's public key. `key_name` is saved so that a resumed submission can load the key. A dry run
     needs neither.
     """
-    from ....media.marks.generator_model import Model
-    from ..batch.apply_privacy_level import apply_publication
-    from ..batch.attach_model import with_model
-    from ..batch.attach_terms import with_terms
-    from ..batch.attach_title import with_details, with_title
+    from facechain.media.marks.generator_model import Model
+    from facechain.node.client.batch.apply_privacy_level import apply_publication
+    from facechain.node.client.batch.attach_model import with_model
+    from facechain.node.client.batch.attach_terms import with_terms
+    from facechain.node.client.batch.attach_title import with_details, with_title
 
     folder = with_title(
         with_terms(with_model(folder, None if model is None else Model.of(model)), terms), title
@@ -179,8 +181,8 @@ def check_folder_is_public(*, publish_folder: bool, is_withheld: bool) -> None:
 
 
 def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
-    from ....media.dataset.attachments import AttachmentKind, RecordedFile
-    from ..batch.attach_title import with_details
+    from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
+    from facechain.node.client.batch.attach_title import with_details
 
     if folder.file_list is None:
         return folder
@@ -191,9 +193,9 @@ def _with_file_list(folder: BatchFolder, *, is_withheld: bool) -> BatchFolder:
 
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
     """Summarise what submitting a batch would register, including how it is split into statements on this network."""
-    from ....media.dataset.file_list import FileList
-    from ....media.dataset.published_model import RISKS
-    from ....media.marks.generator_model import name_for_programs
+    from facechain.media.dataset.file_list import FileList
+    from facechain.media.dataset.published_model import RISKS
+    from facechain.media.marks.generator_model import name_for_programs
 
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(

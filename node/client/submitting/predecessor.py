@@ -10,18 +10,20 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL, version_number
-from ....media.dataset.link import BatchLink, is_web_address
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import NotFoundError, UnreachableError, UsageError
-from ..base.links import linked_batch_id, read_batch_id, read_link
-from ..base.responses import Fields, Receipt
-from ..base.versions import versions_of
+from facechain.consensus.audit.batch_versions import NUMBER_DETAIL, REPLACES_DETAIL, version_number
+from facechain.media.dataset.link import BatchLink, is_web_address
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError, UnreachableError, UsageError
+from facechain.node.client.base.links import linked_batch_id, read_batch_id, read_link
+from facechain.node.client.base.responses import Fields, Receipt
+from facechain.node.client.base.versions import versions_of
+
 from .batch_parts import all_parts, clustering_details
 from .key_rotation_lookup import predecessors
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Draft, Outbox
 
 

@@ -9,15 +9,16 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
-from ....consensus.enums_and_permissions import StageType
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, NotFoundError, UsageError
+from facechain.consensus.audit.model_terms import CELEBA_TERMS, image_terms, model_terms
+from facechain.consensus.enums_and_permissions import StageType
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .outbox import Draft, Outbox
 
 PROBED_INDICES: Final = 8
@@ -70,8 +71,8 @@ async def _check_model(
 
 async def _openness_on_chain(client: NodeApi, seed: bytes, first: int) -> set[bool]:
     """Return the flag `public` of the registered batches of this seed that are found before index `first`."""
-    from ....consensus.statement import seed_commitment
-    from ....media.watermark.registration_code import watermark_code
+    from facechain.consensus.statement import seed_commitment
+    from facechain.media.watermark.registration_code import watermark_code
 
     batches: set[bytes] = set()
     for index in {first - 1, *range(0, first, -(-first // PROBED_INDICES))}:

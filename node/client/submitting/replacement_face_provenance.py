@@ -11,16 +11,16 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from ....consensus.audit.declared_image_kind import STAND_INS_SOURCE
-from ....consensus.base.errors import DecodeError
-from ....consensus.payloads import MAX_STAGE_INPUTS, MAX_VALUE_BYTES, ImageBatch, Stage
-from ....consensus.statement import Statement
-from ....media.marks.generator_model import name_in
-from ..base.errors import ClientError, NotFoundError
+from facechain.consensus.audit.declared_image_kind import STAND_INS_SOURCE
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.payloads import MAX_STAGE_INPUTS, MAX_VALUE_BYTES, ImageBatch, Stage
+from facechain.consensus.statement import Statement
+from facechain.media.marks.generator_model import name_in
+from facechain.node.client.base.errors import ClientError, NotFoundError
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
 
 
 async def with_stand_in_source(client: NodeApi, folder: BatchFolder) -> BatchFolder:

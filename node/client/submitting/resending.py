@@ -12,16 +12,17 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.enums_and_permissions import Kind
-from ..base.node_requests import NodeRefused
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.node.client.base.node_requests import NodeRefused
+
 from .delivery import SEQUENCE_REFUSALS, BatchDelivery
 from .key_rotation_lookup import NO_ROLE, advice_without_role
 from .sequence_numbers import next_sequence, status_if_held
 
 if TYPE_CHECKING:
-    from ....consensus.statement import Statement
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.statement import Statement
+    from facechain.node.client.base.low_level_client import NodeApi
 
 GAP_MAX: Final = 10_000
 """Most consecutive numbers that are used up to keep a link, because each stays on the chain."""
@@ -84,8 +85,8 @@ def _needed(ordered: Sequence[Statement]) -> list[Statement]:
 
 
 def _references(statement: Statement) -> set[bytes]:
-    from ....consensus.payloads import Stage
-    from ....consensus.statement import ABSENT
+    from facechain.consensus.payloads import Stage
+    from facechain.consensus.statement import ABSENT
 
     if (batch := statement.header.batch) is None:
         return set(Stage.decode(statement.payload).inputs)

@@ -7,19 +7,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ....consensus.base.errors import DecodeError
-from ....consensus.enums_and_permissions import Kind
-from ....consensus.payloads import Retract
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import RefusedError, UsageError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import Retract
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import RefusedError, UsageError
+
 from .batch_parts import target_parts
 from .lost_batches import note_withdrawal
 from .shared_images import DEFAULT_GUARD, LossGuard
 from .withdrawal_targets import WithdrawalTarget, claims_of, is_administrator
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+
     from .outbox import Outbox
     from .statement_signing import Author
 

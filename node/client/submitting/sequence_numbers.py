@@ -12,15 +12,16 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ....media.files.locks import file_lock
-from ..base.errors import NotFoundError
-from ..base.responses import Receipt
+from facechain.media.files.locks import file_lock
+from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.responses import Receipt
+
 from .outbox import FOLDER
 
 if TYPE_CHECKING:
-    from ....consensus.statement import Statement
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
+    from facechain.consensus.statement import Statement
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
 
 LOCK_POLL_SECONDS: Final = 0.02
 LOCK_POLLS_MAX: Final = 500

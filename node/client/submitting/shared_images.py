@@ -12,13 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal
 
-from ....media.dataset.title import safe_title
-from ..base.errors import ClientError, NotFoundError, RefusedError
-from ..base.responses import Fields
-from ..base.versions import versions_of
+from facechain.media.dataset.title import safe_title
+from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.responses import Fields
+from facechain.node.client.base.versions import versions_of
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
 
 BATCHES_NAMED_MAX: Final = 20
 

@@ -12,18 +12,19 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import RefusedError
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import RefusedError
+
 from .sequence_numbers import next_sequence, signing_lock
 from .sequence_numbers import status_if_held as status_if_held  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.enums_and_permissions import Kind
-    from ....consensus.payloads import AnyPayload
-    from ....consensus.statement import BatchHeader, Statement
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import NodeStatus, StatementStatus
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.enums_and_permissions import Kind
+    from facechain.consensus.payloads import AnyPayload
+    from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import NodeStatus, StatementStatus
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +68,7 @@ async def sign_now(
     batch: BatchHeader | None = None,
 ) -> Statement:
     """Sign a statement that is dated now. A thread does the signing, because an external signer may be slow."""
-    from ....consensus.statement import sign_statement
+    from facechain.consensus.statement import sign_statement
 
     sign = partial(
         sign_statement, key, network_id, payload=payload, kind=kind, sequence=sequence, batch=batch

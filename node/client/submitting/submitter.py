@@ -14,11 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
-from ....consensus.audit.declared_image_kind import COMPOSITE_DETAIL
-from ....consensus.audit.model_terms import TERMS
-from ....media.dataset.title import TITLE_STAGE_NAME
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, UnreachableError, UsageError
+from facechain.consensus.audit.declared_image_kind import COMPOSITE_DETAIL
+from facechain.consensus.audit.model_terms import TERMS
+from facechain.media.dataset.title import TITLE_STAGE_NAME
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, UnreachableError, UsageError
+
 from .batch_terms import has_other_terms, terms_are_fixed
 from .batch_titles import TitleFixedError, check_same_title
 from .delivery import BatchDelivery, Progress
@@ -33,10 +34,11 @@ from .upload_result import UploadResult
 from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.image_records import Records
-    from ..base.low_level_client import NodeApi
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.image_records import Records
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .batch_splitting_and_receipts import SubmissionReceipt
     from .outbox import Draft, Outbox, OutboxBatch
 
@@ -125,7 +127,7 @@ class Submitter:
 
         Raise BatchRejected if an encrypted file is too large for the node, so that nothing is signed in vain.
         """
-        from ..batch.encryption import ENCRYPTED_FILE_BYTES_MAX, encrypted_records
+        from facechain.node.client.batch.encryption import ENCRYPTED_FILE_BYTES_MAX, encrypted_records
 
         try:
             limit = await max_file_bytes(self.client)

@@ -10,19 +10,21 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.withhold_or_erase_requests import FileState, Publication
-from ....media.files.image_finder import join_names
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import ClientError, NotFoundError, RefusedError
+from facechain.consensus.withhold_or_erase_requests import FileState, Publication
+from facechain.media.files.image_finder import join_names
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
+
 from .file_upload import read_again, removed_files
 from .pieces import fitting_count
 from .upload_result import NOT_PUBLISHED, UploadResult
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import NodeStatus
-    from ..batch.batch_reader import BatchFolder
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import NodeStatus
+    from facechain.node.client.batch.batch_reader import BatchFolder
+
     from .outbox import Draft
 
 REFERENCES_AT_ONCE: Final = 64
@@ -131,8 +133,8 @@ async def _put_references(client: NodeApi, key: LedgerKey, items: list[tuple[byt
 
 
 def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    from ....media.matching.private_image_thumbnail import make_reference
-    from ....media.pixels.pixel_hashing import decode_image
-    from ..batch.batch_reader import read_image_files
+    from facechain.media.matching.private_image_thumbnail import make_reference
+    from facechain.media.pixels.pixel_hashing import decode_image
+    from facechain.node.client.batch.batch_reader import read_image_files
 
     return ((digest, make_reference(decode_image(data))) for digest, data in read_image_files(folder, wanted))

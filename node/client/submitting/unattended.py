@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ..base.asyncio_bridge import in_thread
-from ..base.errors import CheckFailedError, RefusedError, UnreachableError
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, RefusedError, UnreachableError
+
 from .key_rotation_lookup import predecessors
 from .lost_batches import is_lost, published, reopen_lost
 from .outbox import Draft, Outbox, OutboxBatch
@@ -18,8 +19,9 @@ from .submitter import DeliveryOptions, Submitter, resume_batches
 from .withdrawn_models import ModelWithdrawnError
 
 if TYPE_CHECKING:
-    from ....consensus.base.signing import LedgerKey
-    from ..base.low_level_client import NodeApi
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .batch_splitting_and_receipts import SubmissionReceipt
 
 RECENT_BATCHES: Final = 100

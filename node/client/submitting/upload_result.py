@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final, Self
 
-from ..base.errors import ClientError, UnreachableError
+from facechain.node.client.base.errors import ClientError, UnreachableError
 
 KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""

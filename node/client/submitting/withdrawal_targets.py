@@ -6,11 +6,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ..base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.errors import NotFoundError, RefusedError
 
 if TYPE_CHECKING:
-    from ..base.image_responses import Registration
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.image_responses import Registration
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,16 +11,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.revocation import Cause
-from ....consensus.enums_and_permissions import Kind, StageType
-from ..base.errors import ClientError, NotFoundError
-from ..base.responses import Fields
-from ..batch.provenance_stages import is_statement_id
+from facechain.consensus.audit.revocation import Cause
+from facechain.consensus.enums_and_permissions import Kind, StageType
+from facechain.node.client.base.errors import ClientError, NotFoundError
+from facechain.node.client.base.responses import Fields
+from facechain.node.client.batch.provenance_stages import is_statement_id
+
 from .lost_batches import BatchWithdrawn
 
 if TYPE_CHECKING:
-    from ..base.low_level_client import NodeApi
-    from ..batch.provenance_stages import StageDraft
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.batch.provenance_stages import StageDraft
+
     from .outbox import Draft, Outbox
 
 _CAUSES: Final = frozenset({Cause.MODEL_WITHDRAWN, Cause.DATA_WITHDRAWN})

@@ -24,13 +24,14 @@ from contextlib import suppress
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final, Self
 
-from ..base.asyncio_bridge import in_thread
-from ..base.checkpoint_status import MARGIN_BLOCKS
-from ..base.errors import RefusedError, UsageError
-from ..base.node_requests import NodeRefused
-from ..submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
-from ..submitting.outbox import Outbox
-from ..submitting.sequence_numbers import is_superseded, next_sequence, signing_lock
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.checkpoint_status import MARGIN_BLOCKS
+from facechain.node.client.base.errors import RefusedError, UsageError
+from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.submitting.delivery import SEQUENCE_REFUSALS, SIGNINGS_MAX
+from facechain.node.client.submitting.outbox import Outbox
+from facechain.node.client.submitting.sequence_numbers import is_superseded, next_sequence, signing_lock
+
 from .lost_votes import describe_lost_vote
 from .vote_file import UNKNOWN_SEQUENCE, Vote, VoteFile
 
@@ -38,13 +39,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
-    from ....consensus.base.signing import LedgerKey
-    from ....consensus.statement import Statement
-    from ...settings.data_dir import DataDir
-    from ..base.checkpoint_status import Checkpoints
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import StatementStatus
-    from ..submitting.statement_signing import Author
+    from facechain.consensus.base.signing import LedgerKey
+    from facechain.consensus.statement import Statement
+    from facechain.node.client.base.checkpoint_status import Checkpoints
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import StatementStatus
+    from facechain.node.client.submitting.statement_signing import Author
+    from facechain.node.settings.data_dir import DataDir
+
     from .vote_file import VoteLog
 
 VOTES_COMPARED_MAX: Final = 150
@@ -120,10 +122,10 @@ class CheckpointSigner:
 
     def _votes_elsewhere(self, checkpoint_status: Checkpoints, votes: VoteLog) -> Iterator[Vote]:
         """Yield the key's validly signed votes for other branches that are neither recorded nor abandoned."""
-        from ....consensus.base.errors import ConsensusError
-        from ....consensus.payloads import Checkpoint
-        from ....consensus.statement import Statement
-        from ....consensus.validation import check_payload_hash
+        from facechain.consensus.base.errors import ConsensusError
+        from facechain.consensus.payloads import Checkpoint
+        from facechain.consensus.statement import Statement
+        from facechain.consensus.validation import check_payload_hash
 
         for text in checkpoint_status.other_votes:
             with suppress(ConsensusError, ValueError):
@@ -184,9 +186,9 @@ class CheckpointSigner:
         )
 
     def _sign(self, vote: Vote) -> Statement:
-        from ....consensus.enums_and_permissions import Kind
-        from ....consensus.payloads import Checkpoint
-        from ....consensus.statement import sign_statement
+        from facechain.consensus.enums_and_permissions import Kind
+        from facechain.consensus.payloads import Checkpoint
+        from facechain.consensus.statement import sign_statement
 
         return sign_statement(
             self._key,

@@ -8,18 +8,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ....media.files.synced import sync_files
-from ..auditing.trust.trust_store import TrustStore
-from ..base.errors import CheckFailedError
-from ..submitting.lost_batches import forget_finality
-from ..submitting.outbox import Outbox
+from facechain.media.files.synced import sync_files
+from facechain.node.client.auditing.trust.trust_store import TrustStore
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.submitting.lost_batches import forget_finality
+from facechain.node.client.submitting.outbox import Outbox
+
 from .vote_file import VoteFile
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
-    from ...settings.data_dir import DataDir
-    from ..base.low_level_client import NodeApi
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
+
     from .vote_file import Vote
 
 _RESTORE_ADVICE: Final = (

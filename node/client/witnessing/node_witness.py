@@ -17,21 +17,22 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from ....consensus.enums_and_permissions import Kind, Role, RoleAction
-from ....consensus.payloads import RoleProposal
-from ..base.asyncio_bridge import LoopThread, in_thread
-from ..base.checkpoint_status import BLOCKS_BETWEEN
-from ..base.errors import UsageError
-from ..base.low_level_client import NodeApi
-from ..submitting.confusable_key_names import note_with_key_name
-from ..submitting.outbox import Outbox
+from facechain.consensus.enums_and_permissions import Kind, Role, RoleAction
+from facechain.consensus.payloads import RoleProposal
+from facechain.node.client.base.asyncio_bridge import LoopThread, in_thread
+from facechain.node.client.base.checkpoint_status import BLOCKS_BETWEEN
+from facechain.node.client.base.errors import UsageError
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.submitting.confusable_key_names import note_with_key_name
+from facechain.node.client.submitting.outbox import Outbox
+
 from .witness import Witness, WitnessReport
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from ...settings.data_dir import DataDir
-    from ..submitting.statement_signing import Author
+    from facechain.node.client.submitting.statement_signing import Author
+    from facechain.node.settings.data_dir import DataDir
 
 RESTART_SECONDS: Final = 5.0
 """The delay before the witness starts again after a failure of its own, such as a full disk."""

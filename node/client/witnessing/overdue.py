@@ -11,10 +11,10 @@ from .witness import may_be_cut_off
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from ...settings.data_dir import DataDir
-    from ..base.checkpoint_status import Checkpoints, Overdue
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import NodeStatus
+    from facechain.node.client.base.checkpoint_status import Checkpoints, Overdue
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import NodeStatus
+    from facechain.node.settings.data_dir import DataDir
 
 FIRST_VOTE_ADVICE: Final = (
     "proof files verify on other machines once the administrators have voted; "

@@ -17,15 +17,15 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
-from ....media.files.atomic_write import sync_folder, write_durably
-from ....media.files.synced import make_folders
-from ....media.system.file_access import sync_descriptor
-from ....media.system.file_locks import lock
-from ..base.errors import CheckFailedError
-from ..base.responses import AnswerError, Fields
+from facechain.media.files.atomic_write import sync_folder, write_durably
+from facechain.media.files.synced import make_folders
+from facechain.media.system.file_access import sync_descriptor
+from facechain.media.system.file_locks import lock
+from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.base.responses import AnswerError, Fields
 
 if TYPE_CHECKING:
-    from ...settings.data_dir import DataDir
+    from facechain.node.settings.data_dir import DataDir
 
 FOLDER: Final = "votes"
 ABANDONED_FOLDER: Final = "abandoned"

@@ -13,15 +13,16 @@ from contextlib import AsyncExitStack, aclosing
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ..base.errors import ClientError
+from facechain.node.client.base.errors import ClientError
+
 from .checkpoint_signer import CheckpointSigner, Contradiction
 
 if TYPE_CHECKING:
-    from ...settings.data_dir import DataDir
-    from ..base.checkpoint_status import Checkpoints
-    from ..base.low_level_client import NodeApi
-    from ..base.responses import NodeStatus
-    from ..submitting.statement_signing import Author
+    from facechain.node.client.base.checkpoint_status import Checkpoints
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.base.responses import NodeStatus
+    from facechain.node.client.submitting.statement_signing import Author
+    from facechain.node.settings.data_dir import DataDir
 
 RETRY_SECONDS: Final = 1.0
 """The delay before reconnecting after the node's event stream ends or fails."""

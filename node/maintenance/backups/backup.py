@@ -14,22 +14,23 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import sync_folder, write_file
-from ....media.files.image_finder import join_names
-from ....media.files.synced import make_folders
-from ....media.files.temporary import is_temporary
-from ...index.chain_index import TIP_KEY
-from ...settings.data_dir import PRIVATE_MODE, DataDir
-from ...settings.run_as_data_dir_owner import Access, access_to, current_access
-from ...store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
-from ...store.errors import INTACT
-from ...store.instance_lock import LOCK_NAME, InstanceLock
-from ...store.lmdb_file_check import DATA_NAME, find_damage
-from ...store.schema import Table, height_key
-from ..errors import MaintenanceRefused, StoreDamage
-from ..open_store import ReadOnlyStore, require_store
-from ..progress import Progress, silent
-from ..replace_data_file import require_disk_space, sync_file
+from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.synced import make_folders
+from facechain.media.files.temporary import is_temporary
+from facechain.node.index.chain_index import TIP_KEY
+from facechain.node.maintenance.errors import MaintenanceRefused, StoreDamage
+from facechain.node.maintenance.open_store import ReadOnlyStore, require_store
+from facechain.node.maintenance.progress import Progress, silent
+from facechain.node.maintenance.replace_data_file import require_disk_space, sync_file
+from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
+from facechain.node.settings.run_as_data_dir_owner import Access, access_to, current_access
+from facechain.node.store.backup_marker import BackupMarker, BackupState, read_marker, write_marker
+from facechain.node.store.errors import INTACT
+from facechain.node.store.instance_lock import LOCK_NAME, InstanceLock
+from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
+from facechain.node.store.schema import Table, height_key
+
 from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
 from .named_files import files_named_elsewhere
 from .non_store_files import (

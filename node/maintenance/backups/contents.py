@@ -21,14 +21,22 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import staged
-from ....media.files.image_finder import join_names
-from ...settings.data_dir import DataDir
-from ...store.backup_marker import FORMAT, MARKER_NAME, BackupMarker, BackupState, read_marker, write_marker
-from ...store.errors import INTACT
-from ...store.lmdb_file_check import DATA_NAME
-from ..errors import StoreDamage
-from ..progress import Progress, silent, with_progress
+from facechain.media.files.atomic_write import staged
+from facechain.media.files.image_finder import join_names
+from facechain.node.maintenance.errors import StoreDamage
+from facechain.node.maintenance.progress import Progress, silent, with_progress
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.store.backup_marker import (
+    FORMAT,
+    MARKER_NAME,
+    BackupMarker,
+    BackupState,
+    read_marker,
+    write_marker,
+)
+from facechain.node.store.errors import INTACT
+from facechain.node.store.lmdb_file_check import DATA_NAME
+
 from .non_store_files import CONTENTS_NAME, ITEMS, SECRET_ITEMS, files_in
 
 SAVED_NAMES: Final = ("genesis.json", *(item.saved_as or item.name for item in ITEMS))

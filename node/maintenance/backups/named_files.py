@@ -6,10 +6,11 @@ import json
 import re
 from pathlib import Path
 
-from ....media.files.atomic_write import write_file
-from ...keys.keystore import SUFFIX
-from ...settings.config import SETTINGS, SettingsError, load_config
-from ...settings.data_dir import DataDir
+from facechain.media.files.atomic_write import write_file
+from facechain.node.keys.keystore import SUFFIX
+from facechain.node.settings.config import SETTINGS, SettingsError, load_config
+from facechain.node.settings.data_dir import DataDir
+
 from .non_store_files import items_of
 
 

@@ -15,20 +15,20 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from ....consensus.base.hashing import sha256
-from ....media.dataset.attachments import PIECE_BYTES
-from ....media.files.atomic_write import Durability, staged, sync_folder, write_file
-from ....media.files.cut_short import is_cut_short
-from ....media.files.synced import sync_files, sync_tree
-from ....media.files.temporary import is_temporary, temporary_folder
-from ...image_store.attached_files import FOLDER as ATTACHED_FOLDER
-from ...image_store.attached_files import has_hash
-from ...keys.node_key import NODE_KEY_FILE
-from ...mining import recent_peers
-from ...settings.data_dir import PRIVATE_MODE, DataDir
-from ...settings.run_as_data_dir_owner import Access
-from ...wire.tls import CERTIFICATE_FILE
-from ..errors import MaintenanceRefused
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.attachments import PIECE_BYTES
+from facechain.media.files.atomic_write import Durability, staged, sync_folder, write_file
+from facechain.media.files.cut_short import is_cut_short
+from facechain.media.files.synced import sync_files, sync_tree
+from facechain.media.files.temporary import is_temporary, temporary_folder
+from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.attached_files import has_hash
+from facechain.node.keys.node_key import NODE_KEY_FILE
+from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.mining import recent_peers
+from facechain.node.settings.data_dir import PRIVATE_MODE, DataDir
+from facechain.node.settings.run_as_data_dir_owner import Access
+from facechain.node.wire.tls import CERTIFICATE_FILE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

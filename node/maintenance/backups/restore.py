@@ -15,21 +15,22 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ....media.files.atomic_write import sync_folder, write_file
-from ...index.block_index import delete_index
-from ...mining.catch_up import OVERRIDE
-from ...mining.recent_peers import RecentPeers
-from ...settings.data_dir import DataDir
-from ...settings.genesis_file import read_genesis
-from ...settings.run_as_data_dir_owner import Access, access_to
-from ...store.catch_up_marker import CATCH_UP_NAME, mark_behind
-from ...store.instance_lock import InstanceLock
-from ...store.lmdb_file_check import DATA_NAME
-from ..errors import MaintenanceRefused
-from ..open_store import require_store
-from ..progress import Progress, silent
-from ..replace_data_file import new_file
-from ..stored_chain import stored_chain
+from facechain.media.files.atomic_write import sync_folder, write_file
+from facechain.node.index.block_index import delete_index
+from facechain.node.maintenance.errors import MaintenanceRefused
+from facechain.node.maintenance.open_store import require_store
+from facechain.node.maintenance.progress import Progress, silent
+from facechain.node.maintenance.replace_data_file import new_file
+from facechain.node.maintenance.stored_chain import stored_chain
+from facechain.node.mining.catch_up import OVERRIDE
+from facechain.node.mining.recent_peers import RecentPeers
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.genesis_file import read_genesis
+from facechain.node.settings.run_as_data_dir_owner import Access, access_to
+from facechain.node.store.catch_up_marker import CATCH_UP_NAME, mark_behind
+from facechain.node.store.instance_lock import InstanceLock
+from facechain.node.store.lmdb_file_check import DATA_NAME
+
 from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup
 from .named_files import move_settings

@@ -15,9 +15,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
-from ...wire.address_groups import canonical_host, may_advertise, network_group
-from ...wire.limits import MAX_ADDRESSES
-from ...wire.messages import Address
+from facechain.node.wire.address_groups import canonical_host, may_advertise, network_group
+from facechain.node.wire.limits import MAX_ADDRESSES
+from facechain.node.wire.messages import Address
+
 from .address_buckets import AddressTable, Place, SlotHash
 from .address_entry import DEFAULT_POLICY, AddressEntry, Endpoint, PeerPolicy, RandomSource
 

@@ -9,9 +9,10 @@ Addresses that lie in one group are confined to a few buckets of the tried table
 
 from __future__ import annotations
 
-from ....consensus.base.encoding import pack
-from ....consensus.base.hashing import tagged_hash
-from ...wire.address_groups import Reach, network_group, reach_of
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.node.wire.address_groups import Reach, network_group, reach_of
+
 from .address_entry import AddressEntry, Endpoint, PeerPolicy, RandomSource
 
 Place = tuple[int, int]

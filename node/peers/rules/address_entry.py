@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from ....consensus.base.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
-from ...wire.limits import (
+from facechain.consensus.base.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from facechain.node.wire.limits import (
     ADDRESS_HORIZON_SECONDS,
     ADDRESS_SLOTS,
     ADDRESS_SOURCE_BUCKETS,

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from ....consensus.base.encoding import pack
-from ....consensus.base.hashing import tagged_hash
-from ...sync.actions import PeerId
-from ...wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRESSES
-from ...wire.messages import Address
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.node.sync.actions import PeerId
+from facechain.node.wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRESSES
+from facechain.node.wire.messages import Address
 
 RELAY_TURN_MS = 86_400_000
 """Milliseconds for which this node keeps choosing the same peers to pass a given address on to.

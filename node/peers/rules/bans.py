@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from ....consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
-from ...bounded_dict import put_bounded
-from ...settings.value_types import PeerPattern
-from ...wire.errors import DisconnectReason
-from ...wire.limits import (
+from facechain.consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.wire.errors import DisconnectReason
+from facechain.node.wire.limits import (
     BAN_SCORE,
     BAN_SECONDS,
     MAX_BAN_REASON_BYTES,

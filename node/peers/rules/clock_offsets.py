@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from statistics import median
 
-from ...bounded_dict import put_bounded
+from facechain.node.bounded_dict import put_bounded
 
 CLOCK_PEERS_MIN = 3
 """Minimum number of peers that must report their time before the local clock is judged."""

@@ -14,9 +14,9 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ....consensus.base.hashing import tagged_hash
-from ...sync.actions import PeerId
-from ...wire.limits import (
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.node.sync.actions import PeerId
+from facechain.node.wire.limits import (
     PROTECTED_BY_AGE_SHARE,
     PROTECTED_BY_BLOCKS_SHARE,
     PROTECTED_BY_GROUP_SHARE,

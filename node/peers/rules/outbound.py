@@ -17,8 +17,15 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
-from ...wire.address_groups import Reach, network_group, reach_of
-from ...wire.limits import FEELER_SECONDS, MAX_ANCHORS, MAX_BLOCK_RELAY, MAX_OUTBOUND, OUTBOUND_PER_GROUP
+from facechain.node.wire.address_groups import Reach, network_group, reach_of
+from facechain.node.wire.limits import (
+    FEELER_SECONDS,
+    MAX_ANCHORS,
+    MAX_BLOCK_RELAY,
+    MAX_OUTBOUND,
+    OUTBOUND_PER_GROUP,
+)
+
 from .address_book import AddressBook
 from .address_entry import AddressEntry, Endpoint, RandomSource
 

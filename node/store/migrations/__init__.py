@@ -12,9 +12,10 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ..interface import Store
-from ..meta_keys import stored_number
-from ..schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION
+from facechain.node.store.interface import Store
+from facechain.node.store.meta_keys import stored_number
+from facechain.node.store.schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION
+
 from .record_runs import build_runs, remove_retired
 
 MIGRATIONS: Final[Mapping[int, Callable[[Store], None]]] = MappingProxyType({1: build_runs})

@@ -16,15 +16,20 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ..interface import Reader, Store, Writer
-from ..record_runs.row_arrays import chunks, heights_of
-from ..record_runs.row_layout import ROW_BYTES
-from ..record_runs.run_directory_and_merges import LIVE, DirectoryRun, RunsDamaged, directory_of
-from ..record_runs.update_and_lookup import RUN_TABLES
-from ..schema import RETIRED, SCHEMA_KEY, Table, height_key, prefix_stop
+from facechain.node.store.interface import Reader, Store, Writer
+from facechain.node.store.record_runs.row_arrays import chunks, heights_of
+from facechain.node.store.record_runs.row_layout import ROW_BYTES
+from facechain.node.store.record_runs.run_directory_and_merges import (
+    LIVE,
+    DirectoryRun,
+    RunsDamaged,
+    directory_of,
+)
+from facechain.node.store.record_runs.update_and_lookup import RUN_TABLES
+from facechain.node.store.schema import RETIRED, SCHEMA_KEY, Table, height_key, prefix_stop
 
 if TYPE_CHECKING:
-    from ..record_runs.row_arrays import RowArray
+    from facechain.node.store.record_runs.row_arrays import RowArray
 
 PASS_ROWS: Final = 3 << 19
 """Maximum number of rows of the image index that the migration holds in memory at a time.

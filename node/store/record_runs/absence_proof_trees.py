@@ -17,13 +17,14 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
-from ....consensus.audit.absence import Gap, find_gap
-from ....consensus.base import merkle
-from ....consensus.base.kv import MissingNode
-from ....consensus.pixel_hash_index import LEAF_HASHES, Run, leaf_hashes
-from ...bounded_dict import put_bounded
-from ..interface import Reader
-from ..schema import Table, height_key
+from facechain.consensus.audit.absence import Gap, find_gap
+from facechain.consensus.base import merkle
+from facechain.consensus.base.kv import MissingNode
+from facechain.consensus.pixel_hash_index import LEAF_HASHES, Run, leaf_hashes
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table, height_key
+
 from .row_layout import HASH_BYTES
 from .run_directory_and_merges import DirectoryRun as StoredRun
 from .run_directory_and_merges import RunsDamaged, live_runs

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import Final
 
-from ..interface import Reader
-from ..schema import Table, height_key
+from facechain.node.store.interface import Reader
+from facechain.node.store.schema import Table, height_key
+
 from .row_layout import ROW_BYTES
 from .run_directory_and_merges import DirectoryRun
 from .update_and_lookup import checked_live_runs, chunk_rows

@@ -13,8 +13,9 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from ....consensus.image_records import RECORD_BYTES
-from ..schema import height_key
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.node.store.schema import height_key
+
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 
 CHUNKS_AT_ONCE: Final = 48

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ....consensus.image_records import RECORD_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
 
 HASH_BYTES: Final = 32
 ROW_BYTES: Final = 48

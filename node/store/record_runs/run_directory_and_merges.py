@@ -15,10 +15,10 @@ import struct
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from ....consensus import pixel_hash_index as rules
-from ..errors import StoreError, describe_damage
-from ..interface import Reader, Writer
-from ..schema import Table, height_key, prefix_stop
+from facechain.consensus import pixel_hash_index as rules
+from facechain.node.store.errors import StoreError, describe_damage
+from facechain.node.store.interface import Reader, Writer
+from facechain.node.store.schema import Table, height_key, prefix_stop
 
 LIVE: Final = b"\x00"
 """First byte of the store keys that list the image index's current runs (sorted lists of image hashes).

@@ -12,10 +12,11 @@ from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ....consensus import pixel_hash_index as rules
-from ....consensus.pixel_hash_index import Run as RunShape
-from ..interface import Reader, Writer
-from ..schema import Table, height_key, prefix_stop
+from facechain.consensus import pixel_hash_index as rules
+from facechain.consensus.pixel_hash_index import Run as RunShape
+from facechain.node.store.interface import Reader, Writer
+from facechain.node.store.schema import Table, height_key, prefix_stop
+
 from .row_layout import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows, plain_rows
 from .run_directory_and_merges import (
     DirectoryRun,

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from .....media.dataset.reader import Contents
-    from ..image.bulk_audit import Audited
-    from ..image.regenerator import RegenerationPolicy
-    from ..trust.node_and_network import NodeAndNetwork
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+    from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+
     from .results import BatchAudit
 
 

@@ -12,18 +12,25 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from .....media.dataset.card_check import Listing
-from .....media.dataset.layout import IMAGES
-from .....media.dataset.link import BatchLink
-from .....media.dataset.reader import Contents, DataSet, open_data_set, stem_of
-from .....media.errors import MissingPackageError
-from .....media.files.image_finder import join_names
-from ...base.asyncio_bridge import in_thread, run_offline
-from ...base.errors import CheckFailedError, ExitCode, NotFoundError, RefusedError, UsageError
-from ...batch.batch_rejection import BatchRejected
-from ...submitting.outbox import Outbox
-from ..image.regenerator import RegenerationPolicy
-from ..trust.node_and_network import NodeAndNetwork
+from facechain.media.dataset.card_check import Listing
+from facechain.media.dataset.layout import IMAGES
+from facechain.media.dataset.link import BatchLink
+from facechain.media.dataset.reader import Contents, DataSet, open_data_set, stem_of
+from facechain.media.errors import MissingPackageError
+from facechain.media.files.image_finder import join_names
+from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ExitCode,
+    NotFoundError,
+    RefusedError,
+    UsageError,
+)
+from facechain.node.client.batch.batch_rejection import BatchRejected
+from facechain.node.client.submitting.outbox import Outbox
+
 from .audit_options import AuditListener, AuditOptions
 from .batch_check import check_batch
 from .batch_download import BatchPruned, read_registered_batch, read_with_other_parts
@@ -34,9 +41,10 @@ from .loose_check import LooseCheck
 from .results import DataSetAudit
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from ..image.bulk_audit import Audited
-    from ..trust.fetched_batches import BatchSource
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+
     from .results import BatchAudit
 
 _Found: TypeAlias = "tuple[Contents, RegisteredBatch, BatchSource | None]"

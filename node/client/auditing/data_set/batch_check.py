@@ -14,23 +14,24 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.judgement import Result, not_found
-from .....consensus.audit.model_terms import registered_terms
-from .....consensus.audit.revocation import Cause
-from .....media.dataset.attachments import RecordedFile, pieces_of
-from .....media.dataset.card_check import check_card
-from .....media.dataset.layout import IMAGES
-from .....media.dataset.published_model import PublishedModel
-from .....media.errors import FileRejected
-from .....media.portraits.recipe import names_portraits
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import CheckFailedError, ClientError
-from ...base.versions import newer_version
-from ..image.audit import Audit
-from ..image.bulk_audit import Audited, ImageProblem
-from ..image.bulk_inputs import AuditInput
-from ..image.regeneration_result import overruled
-from ..image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
+from facechain.consensus.audit.judgement import Result, not_found
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.audit.revocation import Cause
+from facechain.media.dataset.attachments import RecordedFile, pieces_of
+from facechain.media.dataset.card_check import check_card
+from facechain.media.dataset.layout import IMAGES
+from facechain.media.dataset.published_model import PublishedModel
+from facechain.media.errors import FileRejected
+from facechain.media.portraits.recipe import names_portraits
+from facechain.node.client.auditing.image.audit import Audit
+from facechain.node.client.auditing.image.bulk_audit import Audited, ImageProblem
+from facechain.node.client.auditing.image.bulk_inputs import AuditInput
+from facechain.node.client.auditing.image.regeneration_result import overruled
+from facechain.node.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError
+from facechain.node.client.base.versions import newer_version
+
 from .batch_proofs import ProofReader
 from .claimed_batch import is_misnamed
 from .exact_folder import with_exactness
@@ -41,10 +42,11 @@ from .member_audit import is_proven_gone, member_audit, own_claim
 from .results import BatchAudit, RegenerationTally
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from .....media.dataset.reader import Contents
-    from ..image.image_reading import AuditedImage
-    from ..image.regeneration_result import Reproduction
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.auditing.image.image_reading import AuditedImage
+    from facechain.node.client.auditing.image.regeneration_result import Reproduction
+
     from .audit_options import AuditOptions
 
 _PROBLEMS: Final = {

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.batch_evidence import (
+from facechain.consensus.audit.batch_evidence import (
     MAX_PARTS,
     BatchEvidence,
     BatchPart,
@@ -19,24 +19,24 @@ from .....consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from .....consensus.audit.batch_groups import GroupMember, choose_parts
-from .....consensus.audit.combine_registrations import result_of
-from .....consensus.audit.judgement import Result, TrustAnchors
-from .....consensus.audit.proof_file_format import Evidence
-from .....consensus.base.errors import ConsensusError, ProofError
-from .....consensus.enums_and_permissions import Kind
-from .....consensus.payloads import ImageBatch
-from .....consensus.statement import Statement, group_id
-from .....consensus.withhold_or_erase_requests import FileState
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import CheckFailedError, NotFoundError, RefusedError
-from ...base.responses import Fields
-from ..image.registration_evidence import TIP_TRIES, anchors_cover, genesis_of
+from facechain.consensus.audit.batch_groups import GroupMember, choose_parts
+from facechain.consensus.audit.combine_registrations import result_of
+from facechain.consensus.audit.judgement import Result, TrustAnchors
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.consensus.base.errors import ConsensusError, ProofError
+from facechain.consensus.enums_and_permissions import Kind
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement, group_id
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.node.client.auditing.image.registration_evidence import TIP_TRIES, anchors_cover, genesis_of
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError
+from facechain.node.client.base.responses import Fields
 
 if TYPE_CHECKING:
-    from .....consensus.image_records import Records
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.image_records import Records
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 Progress = Callable[[str, int, int], object]
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.batch_evidence import (
+from facechain.consensus.audit.batch_evidence import (
     MAX_BATCH_PROOF_BYTES,
     BatchEvidence,
     BatchPart,
@@ -16,29 +16,30 @@ from .....consensus.audit.batch_evidence import (
     RegisteredBatch,
     verify_batch,
 )
-from .....consensus.audit.batch_versions import version_key
-from .....consensus.audit.combine_registrations import Result, result_of
-from .....consensus.audit.judgement import TrustAnchors
-from .....consensus.base.errors import ConsensusError, DecodeError
-from .....consensus.payloads import Stage
-from .....media.dataset.forms import holds_many
-from .....media.dataset.reader import open_data_set
-from .....media.files.file_sources import read_path
-from .....media.files.unreadable_forms import why_unreadable
-from ...base.errors import CheckFailedError, ClientError, UsageError
-from ...batch.batch_rejection import BatchRejected
-from ..image.bulk_audit import ImageProblem
-from ..image.proof_files import NoProof, Proof
-from ..image.registration_evidence import genesis_of
-from ..trust.header_chain import read_headers
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.consensus.payloads import Stage
+from facechain.media.dataset.forms import holds_many
+from facechain.media.dataset.reader import open_data_set
+from facechain.media.files.file_sources import read_path
+from facechain.media.files.unreadable_forms import why_unreadable
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+from facechain.node.client.auditing.image.proof_files import NoProof, Proof
+from facechain.node.client.auditing.image.registration_evidence import genesis_of
+from facechain.node.client.auditing.trust.header_chain import read_headers
+from facechain.node.client.base.errors import CheckFailedError, ClientError, UsageError
+from facechain.node.client.batch.batch_rejection import BatchRejected
+
 from .batch_download import portable_batch
 from .claimed_batch import is_fetched_part, named_in, packed_records, records_in
 from .results import BatchAudit, DataSetAudit
 
 if TYPE_CHECKING:
-    from .....media.dataset.reader import Contents, DataSet
-    from ...base.low_level_client import NodeApi
-    from ..trust.node_and_network import NodeAndNetwork
+    from facechain.media.dataset.reader import Contents, DataSet
+    from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+    from facechain.node.client.base.low_level_client import NodeApi
 
 _SAVE_IT = "save it with `facechain audit FOLDER --proof FILE`"
 

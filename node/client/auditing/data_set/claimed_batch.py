@@ -9,23 +9,24 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
-from .....consensus.base.hashing import HASH_BYTES
-from .....consensus.image_records import RECORD_BYTES
-from .....media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
-from .....media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
-from .....media.errors import FileRejected
-from .....media.files.listed_paths import OWN_REGISTRATION
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import NotFoundError, UsageError
-from ..image.registration_evidence import CLAIMS_MAX
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
+from facechain.consensus.base.hashing import HASH_BYTES
+from facechain.consensus.image_records import RECORD_BYTES
+from facechain.media.dataset.layout import RECORDS_FILE, REGISTRATION_FILE
+from facechain.media.dataset.registration_file import FILE_BYTES_MAX, FolderRegistration, parse_registration
+from facechain.media.errors import FileRejected
+from facechain.media.files.listed_paths import OWN_REGISTRATION
+from facechain.node.client.auditing.image.registration_evidence import CLAIMS_MAX
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError, UsageError
+
 from .batch_download import read_registered_batch
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from .....media.dataset.reader import Contents
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 async def find_folder_batch(

@@ -11,26 +11,34 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
-from .....consensus.audit.combine_registrations import Result
-from .....consensus.audit.extract_provenance import MEASUREMENTS
-from .....consensus.payloads import Stage
-from .....media.dataset.fetched_texts import WRITERS, fetched_texts
-from .....media.dataset.layout import FETCHED_FILES, IMAGES, PRODUCED_FILES, PROOF_FILE, PUBLISHED_LABELS_FILE
-from .....media.errors import FileRejected
-from .....media.files.file_names import is_litter
-from .....media.files.image_finder import join_names
-from .....media.files.tar_archive import TAR_SUFFIXES
-from .....media.files.zip_archive import ARCHIVE_SUFFIX
-from ...base.errors import ClientError
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.extract_provenance import MEASUREMENTS
+from facechain.consensus.payloads import Stage
+from facechain.media.dataset.fetched_texts import WRITERS, fetched_texts
+from facechain.media.dataset.layout import (
+    FETCHED_FILES,
+    IMAGES,
+    PRODUCED_FILES,
+    PROOF_FILE,
+    PUBLISHED_LABELS_FILE,
+)
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import is_litter
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.tar_archive import TAR_SUFFIXES
+from facechain.media.files.zip_archive import ARCHIVE_SUFFIX
+from facechain.node.client.base.errors import ClientError
+
 from .claimed_batch import named_in
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from .....consensus.statement import Statement
-    from .....media.dataset.reader import Contents
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.consensus.statement import Statement
+    from facechain.media.dataset.reader import Contents
+
     from .batch_proofs import ProofReader
     from .results import BatchAudit
 

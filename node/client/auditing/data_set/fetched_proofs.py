@@ -10,20 +10,21 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from .....consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
-from .....consensus.audit.judgement import TrustAnchors
-from .....consensus.base.errors import ConsensusError, DecodeError
-from .....media.dataset.layout import PROOF_FILE
-from .....media.dataset.reader import open_data_set
-from .....media.errors import ExplainedError
-from .....media.files.file_sources import read_path
-from .....media.files.listed_paths import OWN_PROOF
+from facechain.consensus.audit.batch_evidence import MAX_BATCH_PROOF_BYTES, BatchEvidence, verify_batch
+from facechain.consensus.audit.judgement import TrustAnchors
+from facechain.consensus.base.errors import ConsensusError, DecodeError
+from facechain.media.dataset.layout import PROOF_FILE
+from facechain.media.dataset.reader import open_data_set
+from facechain.media.errors import ExplainedError
+from facechain.media.files.file_sources import read_path
+from facechain.media.files.listed_paths import OWN_PROOF
+
 from .batch_proofs import named_by
 from .image_stream import decode_entries
 
 if TYPE_CHECKING:
-    from .....media.dataset.reader import Contents
-    from ..trust.fetched_batches import FetchedBatches
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
 
 KeyT = TypeVar("KeyT")
 

@@ -12,27 +12,28 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from .....consensus.base.hashing import sha256
-from .....media.dataset.chain_labels import ChainLabels
-from .....media.dataset.layout import IMAGES, METADATA_FILE
-from .....media.dataset.reader import stem_of
-from .....media.errors import FileRejected
-from .....media.files.image_finder import join_names
-from .....media.formats.identification import IMAGE_SUFFIXES
-from .....media.verdict.record_match import is_file_of
-from ...base.errors import ClientError, UsageError
-from ..image.bulk_audit import ImageProblem
+from facechain.consensus.base.hashing import sha256
+from facechain.media.dataset.chain_labels import ChainLabels
+from facechain.media.dataset.layout import IMAGES, METADATA_FILE
+from facechain.media.dataset.reader import stem_of
+from facechain.media.errors import FileRejected
+from facechain.media.files.image_finder import join_names
+from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.media.verdict.record_match import is_file_of
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+from facechain.node.client.base.errors import ClientError, UsageError
+
 from .image_stream import hash_entries
 from .label_comparison import LabelCheck, LabelComparison
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from .....media.dataset.label_tables import LabelRow
-    from .....media.dataset.reader import Contents, Entry
-    from ...base.low_level_client import NodeApi
-    from ..image.image_reading import AuditedImage
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.label_tables import LabelRow
+    from facechain.media.dataset.reader import Contents, Entry
+    from facechain.node.client.auditing.image.image_reading import AuditedImage
+    from facechain.node.client.base.low_level_client import NodeApi
 
 NOT_IN_BATCH = "these pixels are not in the batch"
 _LOSSY = (

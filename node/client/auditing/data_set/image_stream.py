@@ -10,19 +10,19 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
-from .....media.errors import FileRejected
-from .....media.pixels.png_batch_decoder import is_bare
-from .....media.verdict.examine_group import examine_plain, hash_group
-from .....media.workers.worker_calls import WORKERS, WorkerCalls
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import UsageError
-from ..image.bulk_audit import GROUP_MAX, Audited, audit_each
-from ..image.image_reading import AuditedImage, read_image
+from facechain.media.errors import FileRejected
+from facechain.media.pixels.png_batch_decoder import is_bare
+from facechain.media.verdict.examine_group import examine_plain, hash_group
+from facechain.media.workers.worker_calls import WORKERS, WorkerCalls
+from facechain.node.client.auditing.image.bulk_audit import GROUP_MAX, Audited, audit_each
+from facechain.node.client.auditing.image.image_reading import AuditedImage, read_image
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from .....media.dataset.reader import Entry
-    from ..image.bulk_inputs import AuditInput
-    from ..trust.node_and_network import NodeAndNetwork
+    from facechain.media.dataset.reader import Entry
+    from facechain.node.client.auditing.image.bulk_inputs import AuditInput
+    from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 
 ItemT = TypeVar("ItemT")
 

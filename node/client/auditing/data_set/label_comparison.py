@@ -10,24 +10,24 @@ from dataclasses import dataclass, field
 from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
-from .....media.dataset.chain_labels import ChainLabels as ChainLabels  # noqa: PLC0414 - offered here too
-from .....media.dataset.chain_labels import PartLabels as PartLabels  # noqa: PLC0414 - as above
-from .....media.dataset.label_digest import LabelHashes
-from .....media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
-from .....media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE
-from .....media.dataset.people import PERSON_ID
-from .....media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
-from .....media.dataset.table import CLUSTER, TABLE_BYTES_MAX
-from .....media.errors import FileRejected
-from .....media.files.image_finder import join_names
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import ClientError
+from facechain.media.dataset.chain_labels import ChainLabels as ChainLabels  # noqa: PLC0414 - offered here too
+from facechain.media.dataset.chain_labels import PartLabels as PartLabels  # noqa: PLC0414 - as above
+from facechain.media.dataset.label_digest import LabelHashes
+from facechain.media.dataset.label_values import is_in_terms_of, is_of_same_kind, is_same_value, json_readings
+from facechain.media.dataset.layout import HASHES_FILE, METADATA_FILE, PUBLISHED_LABELS_FILE
+from facechain.media.dataset.people import PERSON_ID
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX, PublishedLabels, RecordedFile
+from facechain.media.dataset.table import CLUSTER, TABLE_BYTES_MAX
+from facechain.media.errors import FileRejected
+from facechain.media.files.image_finder import join_names
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError
 
 if TYPE_CHECKING:
-    from .....consensus.image_records import Record
-    from .....media.dataset.label_tables import LabelRow, LabelTable
-    from .....media.dataset.reader import Contents
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.image_records import Record
+    from facechain.media.dataset.label_tables import LabelRow, LabelTable
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.base.low_level_client import NodeApi
 
 CHANGES_NAMED: Final = 5
 """How many changed rows `LabelCheck.problems` describes one by one."""

@@ -12,29 +12,31 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from .....media.dataset.attachments import RecordedFile, pieces_of, recorded_list
-from .....media.dataset.file_kinds import FileKind, kind_of
-from .....media.dataset.file_list import LIST_BYTES_MAX, FileList
-from .....media.dataset.reader import Entry
-from .....media.errors import FileRejected
-from .....media.files.file_names import is_system_file
-from .....media.files.file_sources import HEAD_BYTES
-from .....media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
-from .....media.files.unreadable_forms import POINTER, why_unreadable
-from .....media.formats.identification import IMAGE_SUFFIXES
-from .....media.verdict.record_match import is_file_of
-from ...base.asyncio_bridge import in_thread
-from ...base.attachment_download import download_list
-from ...base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
-from ..image.bulk_audit import ImageProblem
+from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
+from facechain.media.dataset.file_kinds import FileKind, kind_of
+from facechain.media.dataset.file_list import LIST_BYTES_MAX, FileList
+from facechain.media.dataset.reader import Entry
+from facechain.media.errors import FileRejected
+from facechain.media.files.file_names import is_system_file
+from facechain.media.files.file_sources import HEAD_BYTES
+from facechain.media.files.listed_paths import OWN_CHECKSUMS, OWN_FILES, OWN_LIST, PATH_BYTES_MAX
+from facechain.media.files.unreadable_forms import POINTER, why_unreadable
+from facechain.media.formats.identification import IMAGE_SUFFIXES
+from facechain.media.verdict.record_match import is_file_of
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.attachment_download import download_list
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+
 from .claimed_batch import is_misnamed
 from .file_matching import Match, Stray
 from .image_stream import hash_entries
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from .....media.dataset.reader import Contents
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.media.dataset.reader import Contents
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .results import BatchAudit
 
 NOT_EXACT: Final = "it has its author's own paths and files"

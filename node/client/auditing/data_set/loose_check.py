@@ -14,21 +14,22 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.combine_registrations import Result, deciding_registration
-from .....consensus.audit.judgement import judgement_of
-from .....consensus.audit.model_terms import registered_terms
-from .....consensus.base.errors import DecodeError
-from .....media.dataset import layout
-from .....media.dataset.card_check import Listing, check_card
-from .....media.dataset.chain_labels import PartLabels
-from .....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
-from ..image.audit import Audit
-from ..image.bulk_audit import Audited, ImageProblem
-from ..image.bulk_inputs import AuditInput
-from ..image.published_seed import published_seed
-from ..image.regenerator import Regenerator, map_ahead
+from facechain.consensus.audit.combine_registrations import Result, deciding_registration
+from facechain.consensus.audit.judgement import judgement_of
+from facechain.consensus.audit.model_terms import registered_terms
+from facechain.consensus.base.errors import DecodeError
+from facechain.media.dataset import layout
+from facechain.media.dataset.card_check import Listing, check_card
+from facechain.media.dataset.chain_labels import PartLabels
+from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits
+from facechain.node.client.auditing.image.audit import Audit
+from facechain.node.client.auditing.image.bulk_audit import Audited, ImageProblem
+from facechain.node.client.auditing.image.bulk_inputs import AuditInput
+from facechain.node.client.auditing.image.published_seed import published_seed
+from facechain.node.client.auditing.image.regenerator import Regenerator, map_ahead
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, ClientError, ExitCode, NotFoundError
+
 from .batch_check import undecoded, with_problem
 from .batch_download import BatchPruned, read_registered_batch
 from .file_matching import OTHER_FORMAT, why_foreign
@@ -38,12 +39,13 @@ from .member_audit import member_audit
 from .results import BatchShare, LooseAudit, RegenerationTally, most_severe_code
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
-    from .....consensus.audit.extract_provenance import Provenance
-    from .....media.dataset.reader import Contents, Entry
-    from ..image.image_reading import AuditedImage
-    from ..trust.fetched_batches import BatchSource
-    from ..trust.node_and_network import NodeAndNetwork
+    from facechain.consensus.audit.batch_evidence import BatchMember, BatchPart, RegisteredBatch
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.media.dataset.reader import Contents, Entry
+    from facechain.node.client.auditing.image.image_reading import AuditedImage
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+    from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+
     from .audit_options import AuditOptions
 
 BATCHES_NAMED: Final = 100

@@ -10,22 +10,28 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.batch_image_status import status_in_batch
-from .....consensus.audit.combine_registrations import Result, result_of
-from .....consensus.audit.evidence_verification import Subject
-from .....consensus.audit.extract_provenance import erased_by
-from .....consensus.audit.judgement import judgement_of
-from .....consensus.audit.revocation import Cause, Reason, Severity
-from .....consensus.audit.sibling_proofs import restate_checks
-from ...base.errors import NotFoundError
-from ..image.audit import CLAIMS_MAX, Audit, AuditedRegistration, Unproven, audit_hash
+from facechain.consensus.audit.batch_image_status import status_in_batch
+from facechain.consensus.audit.combine_registrations import Result, result_of
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.consensus.audit.extract_provenance import erased_by
+from facechain.consensus.audit.judgement import judgement_of
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
+from facechain.consensus.audit.sibling_proofs import restate_checks
+from facechain.node.client.auditing.image.audit import (
+    CLAIMS_MAX,
+    Audit,
+    AuditedRegistration,
+    Unproven,
+    audit_hash,
+)
+from facechain.node.client.base.errors import NotFoundError
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import BatchMember
-    from .....consensus.audit.judgement import JudgedClaim
-    from ...base.low_level_client import NodeApi
-    from ..image.image_reading import AuditedImage
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.batch_evidence import BatchMember
+    from facechain.consensus.audit.judgement import JudgedClaim
+    from facechain.node.client.auditing.image.image_reading import AuditedImage
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 def own_claim(member: BatchMember, asked: Audit | None) -> JudgedClaim | None:

@@ -6,18 +6,19 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.combine_registrations import Result
-from ...base.errors import ExitCode
-from ..image.bulk_audit import ImageProblem
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+from facechain.node.client.base.errors import ExitCode
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from .....media.dataset.card_check import CardCheck
-    from ...base.versions import NewerVersion
-    from ..image.regeneration_result import Reproduction
-    from ..trust.fetched_batches import BatchSource
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.media.dataset.card_check import CardCheck
+    from facechain.node.client.auditing.image.regeneration_result import Reproduction
+    from facechain.node.client.auditing.trust.fetched_batches import BatchSource
+    from facechain.node.client.base.versions import NewerVersion
+
     from .label_comparison import LabelCheck
 
 

@@ -12,14 +12,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from .....media.dataset.link import is_web_address
-from ...base.errors import NotFoundError
-from ...base.hash_parsing import hash_unless_file, parse_short_id
+from facechain.media.dataset.link import is_web_address
+from facechain.node.client.base.errors import NotFoundError
+from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
 
 if TYPE_CHECKING:
-    from .....consensus.audit.batch_evidence import RegisteredBatch
-    from ....settings.data_dir import DataDir
-    from ..image.audit import Audit
+    from facechain.consensus.audit.batch_evidence import RegisteredBatch
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.settings.data_dir import DataDir
+
     from .auditor import Auditor
 
 IDS_MAX: Final = 256
@@ -28,7 +29,7 @@ IDS_MAX: Final = 256
 
 def names_batch(subject: str, data_dir: DataDir, trusted_network: Callable[[], bytes | None]) -> bool:
     """Return whether a subject can only mean a batch. This asks no node."""
-    from ..trust.fetched_batches import FetchedBatches
+    from facechain.node.client.auditing.trust.fetched_batches import FetchedBatches
 
     if (digest := hash_unless_file(subject)) is None:
         return (is_web_address(subject) or bool(parse_short_id(subject))) and not os.path.lexists(subject)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...base.errors import CheckFailedError, UsageError
+from facechain.node.client.base.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.audit.verify_absence import JudgedAbsence
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 
 async def fetch_absence(
@@ -22,8 +22,8 @@ async def fetch_absence(
         RefusedError: the image is registered, or the network's protocol version does not support such proofs.
         CheckFailedError: the node's proof is invalid.
     """
-    from .....consensus.audit.judgement import Result
-    from .....consensus.base.errors import DecodeError
+    from facechain.consensus.audit.judgement import Result
+    from facechain.consensus.base.errors import DecodeError
 
     data = await client.absence(pixel_hash)
     try:
@@ -51,10 +51,10 @@ def judge_absence_file(
     """
     from dataclasses import replace
 
-    from .....consensus.audit.absence_file import AbsenceFile
-    from .....consensus.audit.judgement import TrustAnchors
-    from .....consensus.audit.verify_absence import judge_absence
-    from .....consensus.params import Genesis
+    from facechain.consensus.audit.absence_file import AbsenceFile
+    from facechain.consensus.audit.judgement import TrustAnchors
+    from facechain.consensus.audit.verify_absence import judge_absence
+    from facechain.consensus.params import Genesis
 
     if pixel_hash is None:
         raise UsageError("there is no proof of absence for an image whose pixels cannot be registered")

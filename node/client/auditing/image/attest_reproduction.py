@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.base.errors import DecodeError
-from .....consensus.payloads import Attestation
-from ...base.errors import CheckFailedError, NotFoundError, UsageError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.payloads import Attestation
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError, UsageError
+
 from .audit import Audit, Result
 
 if TYPE_CHECKING:
-    from .....consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.extract_provenance import Provenance
 
 _REFUSALS: Final = {
     Result.NOT_FOUND: (NotFoundError, "it is not registered"),

@@ -11,8 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.combine_registrations import Result
-from ...base.asyncio_bridge import in_thread
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.node.client.base.asyncio_bridge import in_thread
+
 from .registration_evidence import (
     CLAIMS_MAX,
     JudgedClaims,
@@ -23,14 +24,15 @@ from .registration_evidence import (
 )
 
 if TYPE_CHECKING:
-    from .....consensus.audit.evidence_verification import Subject, Verdict
-    from .....consensus.audit.extract_provenance import Provenance
-    from .....consensus.audit.judgement import JudgedClaim, Judgement
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.image_records import Record
-    from .....media.verdict.registry_search import Candidate, Lookup
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.evidence_verification import Subject, Verdict
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.judgement import JudgedClaim, Judgement
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.image_records import Record
+    from facechain.media.verdict.registry_search import Candidate, Lookup
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .image_reading import AuditedImage
     from .regeneration_result import Reproduction
 
@@ -110,7 +112,7 @@ class Audit:
     @property
     def erased_by(self) -> bytes | None:
         """The public key that asked nodes to delete the image's file; None if the evidence shows no such request."""
-        from .....consensus.audit.extract_provenance import erased_by
+        from facechain.consensus.audit.extract_provenance import erased_by
 
         provenance = None if self.primary is None else self.primary.story
         return None if provenance is None else erased_by(provenance, (claim.story for claim in self.claims))
@@ -147,7 +149,8 @@ async def audit_image(
     The image is searched for by its exact hashes, then by its watermark and its perceptual hash. `ready` has
     any proofs for its exact hash that the caller has already fetched or verified.
     """
-    from .....media.verdict.registry_search import look_up
+    from facechain.media.verdict.registry_search import look_up
+
     from .remote_registry import RemoteRegistry
 
     registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)
@@ -167,9 +170,9 @@ async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
     That is possible once a checkpoint includes the registration and whatever decides its result. Until then,
     return the proof that the audit itself used. Return None if the audit found no valid proof.
     """
-    from .....consensus.audit.combine_registrations import result_of
-    from .....consensus.audit.evidence_verification import Subject
-    from .....consensus.audit.revocation import reasons_of
+    from facechain.consensus.audit.combine_registrations import result_of
+    from facechain.consensus.audit.evidence_verification import Subject
+    from facechain.consensus.audit.revocation import reasons_of
 
     claim = found.primary
     if claim is None or claim.story is None:
@@ -197,10 +200,10 @@ def audit_proof(
     The proof is checked against the block headers in `headers` or, by default, those that the trust store
     `keeper` saved from earlier audits. Raise DecodeError if the file is malformed.
     """
-    from .....consensus.audit.evidence_verification import Subject
-    from .....consensus.audit.judgement import TrustAnchors, judge
-    from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.image_records import Record
+    from facechain.consensus.audit.evidence_verification import Subject
+    from facechain.consensus.audit.judgement import TrustAnchors, judge
+    from facechain.consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.image_records import Record
 
     evidence = Evidence.decode(proof)
     own = TrustAnchors(network_id=trusted) if keeper is None else keeper.own(genesis_of(evidence))
@@ -224,9 +227,9 @@ def check_proof(
     If `headers` is given, the proof's newest block must be among those block headers. Raise DecodeError if
     the file is malformed.
     """
-    from .....consensus.audit.judgement import TrustAnchors, judge_claim
-    from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.image_records import Record
+    from facechain.consensus.audit.judgement import TrustAnchors, judge_claim
+    from facechain.consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.image_records import Record
 
     evidence = Evidence.decode(proof)
     about = subject(Record.decode(evidence.record.record))

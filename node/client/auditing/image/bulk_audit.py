@@ -14,17 +14,19 @@ from enum import StrEnum
 from itertools import islice
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from .....consensus.audit.combine_registrations import Result
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import ClientError, ExitCode
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, ExitCode
+
 from .audit import Unproven, audit_hash, audit_image
 from .bulk_inputs import ImageFile
 from .image_reading import AuditedImage, read_image, read_small
 from .registration_evidence import PrefetchedVerifier
 
 if TYPE_CHECKING:
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .audit import Audit
     from .bulk_inputs import AuditInput
     from .registration_evidence import PrefetchedEvidence
@@ -213,7 +215,7 @@ def _digest(found: LoadedInput) -> bytes | None:
 
 def _read_some(asked: Iterator[AuditInput], count: int) -> list[tuple[str, LoadedInput]]:
     """Read and decode the next `count` images or hashes to audit. Stop early once they fill `GROUP_PIXELS_MAX` bytes."""
-    from .....media.pixels.png_batch_decoder import may_be_plain
+    from facechain.media.pixels.png_batch_decoder import may_be_plain
 
     found: list[tuple[str, LoadedInput | ImageFile]] = []
     bytes_left = GROUP_PIXELS_MAX

@@ -11,11 +11,12 @@ from functools import partial
 from pathlib import Path
 from typing import TypeAlias
 
-from .....media.files.image_finder import FoundImage, LeftOut, each_image, is_folder_or_archive
-from ...base.errors import UsageError
-from ...base.hash_parsing import HASH_DIGITS, read_digest
-from ...batch.batch_rejection import BatchRejected
-from ...submitting.withdrawal_targets import WithdrawalTarget
+from facechain.media.files.image_finder import FoundImage, LeftOut, each_image, is_folder_or_archive
+from facechain.node.client.base.errors import UsageError
+from facechain.node.client.base.hash_parsing import HASH_DIGITS, read_digest
+from facechain.node.client.batch.batch_rejection import BatchRejected
+from facechain.node.client.submitting.withdrawal_targets import WithdrawalTarget
+
 from .image_reading import AuditedImage, read_image, read_image_file
 
 AuditSource: TypeAlias = Path | bytes | str

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from .....media.matching.comparison import Box, Comparison, ComparisonOutcome, Part
-from .....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
-from ...base.errors import ClientError
-from ...base.responses import AnswerError, Fields
+from facechain.media.matching.comparison import Box, Comparison, ComparisonOutcome, Part
+from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.responses import AnswerError, Fields
+
 from .remote_registry import RemoteRegistry
 
 

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .....media.files.bounded_read import read_bounded
-from ...base.errors import ExitCode, UsageError
+from facechain.media.files.bounded_read import read_bounded
+from facechain.node.client.base.errors import ExitCode, UsageError
 
 if TYPE_CHECKING:
-    from .....media.verdict.signed_result import SignedResult
+    from facechain.media.verdict.signed_result import SignedResult
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +57,7 @@ def check_result_file(
     If `image` is given, the answer must be about exactly that file. The signer is trusted if it is one of
     `node_keys`, or has a certificate under one of the PEM `roots`.
     """
-    from .....media.verdict.signed_result import (
+    from facechain.media.verdict.signed_result import (
         FILE_BYTES_MAX,
         InvalidResultError,
         looks_like_result,

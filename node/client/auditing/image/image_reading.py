@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .....media.files.unreadable_forms import why_unreadable
-from .....media.verdict.examine_image import AuditedImage, examine_image, hash_image
-from ...base.errors import UsageError
+from facechain.media.files.unreadable_forms import why_unreadable
+from facechain.media.verdict.examine_image import AuditedImage, examine_image, hash_image
+from facechain.node.client.base.errors import UsageError
 
 if TYPE_CHECKING:
-    from .....media.pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.pixel_hashing import Pixels
 
 __all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_small", "registered_pixels"]
 
@@ -34,8 +34,8 @@ def registered_pixels(image: AuditedImage | None, pixel_hash: bytes) -> Pixels |
 
 def read_image_file(path: Path) -> bytes:
     """Read an image file, stopping one byte past the size limit so that an oversized file can be detected."""
-    from .....media.files.bounded_read import read_bounded
-    from .....media.pixels.pixel_hashing import MAX_FILE_BYTES
+    from facechain.media.files.bounded_read import read_bounded
+    from facechain.media.pixels.pixel_hashing import MAX_FILE_BYTES
 
     with path.open("rb") as file:
         return read_bounded(file, MAX_FILE_BYTES)
@@ -43,7 +43,7 @@ def read_image_file(path: Path) -> bytes:
 
 def read_image(data: bytes, name: str) -> AuditedImage:
     """Decode and hash an image file's bytes. Raise UsageError, mentioning `name`, if they are not a valid image."""
-    from .....media.pixels.pixel_hashing import ImageRejected
+    from facechain.media.pixels.pixel_hashing import ImageRejected
 
     try:
         return examine_image(data, name)
@@ -60,7 +60,7 @@ def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageE
 
     An invalid file does not raise: its UsageError takes its place in the returned list.
     """
-    from .....media.pixels.png_batch_hashing import hash_png_batch
+    from facechain.media.pixels.png_batch_hashing import hash_png_batch
 
     found: dict[int, AuditedImage | UsageError] = {}
     for position, pixels, look in hash_png_batch([data for _, data in files]):

@@ -13,27 +13,29 @@ from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.extract_provenance import Provenance, erased_by, read_provenance
-from .....consensus.audit.proof_file_format import Evidence
-from .....consensus.base.errors import ConsensusError
-from .....consensus.withhold_or_erase_requests import Publication
-from .....media.matching.best_match import NOMINATED_MAX
-from .....media.matching.comparison import Comparison, compare, compare_file, open_reference
-from .....media.pixels import pixel_hashing
-from .....media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits, portrait_recipe
-from .....media.verdict.cutout_search import search_cutouts
-from .....media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
-from ....bounded_dict import put_bounded
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import NotFoundError
+from facechain.consensus.audit.extract_provenance import Provenance, erased_by, read_provenance
+from facechain.consensus.audit.proof_file_format import Evidence
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.matching.best_match import NOMINATED_MAX
+from facechain.media.matching.comparison import Comparison, compare, compare_file, open_reference
+from facechain.media.pixels import pixel_hashing
+from facechain.media.portraits.recipe import CannotRegenerate, checked_seed, names_portraits, portrait_recipe
+from facechain.media.verdict.cutout_search import search_cutouts
+from facechain.media.verdict.registry_search import Candidate, VisualSearch, compare_nominated
+from facechain.node.bounded_dict import put_bounded
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError
+
 from .published_seed import published_seed
 from .registration_evidence import CLAIMS_MAX
 
 if TYPE_CHECKING:
-    from .....media.pixels.pixel_hashing import Pixels
-    from .....media.pixels.query_transforms import QueryHash
-    from ...base.image_responses import PerceptualMatch, PerceptualSearch
-    from ...base.low_level_client import NodeApi
+    from facechain.media.pixels.pixel_hashing import Pixels
+    from facechain.media.pixels.query_transforms import QueryHash
+    from facechain.node.client.base.image_responses import PerceptualMatch, PerceptualSearch
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .image_reading import AuditedImage
 
 SEEDS_KEPT: Final = 1_024
@@ -71,8 +73,8 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
 
 
 async def _with_cutouts(client: NodeApi, pixels: Pixels, whole: VisualSearch) -> VisualSearch:
-    from .....media.matching.cutout_comparison import compare_cutout
-    from .....media.matching.cutouts import find_cutouts
+    from facechain.media.matching.cutout_comparison import compare_cutout
+    from facechain.media.matching.cutouts import find_cutouts
 
     cutouts = await in_thread(find_cutouts, pixels)
     files: dict[bytes, bytes] = {}
@@ -139,7 +141,7 @@ async def _examine(
     `data` is the registered file, if it was already downloaded. Return None if that file does not have the
     registered hashes, or if the two images' perceptual hashes are too far apart.
     """
-    from .....media.pixels.perceptual_hashing import hamming, perceptual_hash
+    from facechain.media.pixels.perceptual_hashing import hamming, perceptual_hash
 
     hashes = {"file_hash": item.file_hash, "pixel_hash": item.pixel_hash}
     data = data or await client.image_object(item.file_hash)
@@ -204,6 +206,6 @@ async def _seed(client: NodeApi, claim: Provenance) -> bytes:
 
 
 def _render(claim: Provenance, seed: bytes) -> Pixels:
-    from .....media.regeneration import render_portrait
+    from facechain.media.regeneration import render_portrait
 
     return render_portrait(portrait_recipe(claim, seed), claim.record.generator_index)

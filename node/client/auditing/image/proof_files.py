@@ -6,19 +6,21 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....settings.data_dir import DataDir
-from ...base.errors import NotFoundError, RefusedError, UsageError
-from ..trust.header_chain import read_headers
-from ..trust.trust_store import read_network, trust_store
+from facechain.node.client.auditing.trust.header_chain import read_headers
+from facechain.node.client.auditing.trust.trust_store import read_network, trust_store
+from facechain.node.client.base.errors import NotFoundError, RefusedError, UsageError
+from facechain.node.settings.data_dir import DataDir
+
 from .absence_proof import fetch_absence, judge_absence_file
 from .audit import audit_proof, portable_proof
 from .image_reading import open_image, read_image
 from .regeneration_result import REFUTED
 
 if TYPE_CHECKING:
-    from .....consensus.audit.verify_absence import JudgedAbsence
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.verify_absence import JudgedAbsence
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .audit import Audit
 
 
@@ -48,7 +50,7 @@ async def fetch_proof(
 
     The proof can be verified later without a node. Raises NoProof if none is available.
     """
-    from .....consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.audit.proof_file_format import Evidence
 
     if found.regenerated is False:
         raise NoProof(f"the audit failed, and a proof file cannot show that {REFUTED}")
@@ -91,9 +93,9 @@ def verify_proof(
         UsageError: a file is malformed.
         CheckFailedError: the headers are invalid, or belong to another network.
     """
-    from .....consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
-    from .....consensus.audit.batch_evidence import is_batch_proof
-    from .....consensus.base.errors import DecodeError
+    from facechain.consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
+    from facechain.consensus.audit.batch_evidence import is_batch_proof
+    from facechain.consensus.base.errors import DecodeError
 
     folder = None if data_dir is None else DataDir(root=data_dir)
     trusted = read_network(network, folder)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from .....consensus.base.errors import DecodeError
-from .....consensus.payloads import ImageBatch
-from .....consensus.statement import Statement
-from ...base.errors import NotFoundError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.payloads import ImageBatch
+from facechain.consensus.statement import Statement
+from facechain.node.client.base.errors import NotFoundError
 
 if TYPE_CHECKING:
-    from ...base.low_level_client import NodeApi
-    from ...submitting.outbox import Outbox
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.outbox import Outbox
 
 
 async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:

@@ -10,13 +10,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from .....consensus.audit.combine_registrations import Result
-from .....consensus.audit.revocation import Cause, Reason, Severity
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.audit.revocation import Cause, Reason, Severity
 
 if TYPE_CHECKING:
-    from .....consensus.audit.judgement import Judgement
-    from .....media.verdict.results import Detection
-    from ...base.errors import ClientError
+    from facechain.consensus.audit.judgement import Judgement
+    from facechain.media.verdict.results import Detection
+    from facechain.node.client.base.errors import ClientError
 
 PROVEN: Final = "this machine generated the same pixels from the registered seed, so they are no photograph"
 REFUTED: Final = "the registered model does not give this image"
@@ -65,7 +65,7 @@ class Reproduction:
 
     def apply_to_detection(self, found: Detection) -> Detection:
         """Return the verdict of `detect`, corrected by this result."""
-        from .....media.verdict.results import Finding, Signal
+        from facechain.media.verdict.results import Finding, Signal
 
         if found.lookup is None or found.registration is None:
             return found

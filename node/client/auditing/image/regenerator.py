@@ -23,11 +23,11 @@ from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
 
-from .....consensus.audit.model_terms import has_declared_origin
-from .....consensus.base.errors import DecodeError
-from .....consensus.base.hashing import sha256
-from .....media.errors import ExplainedError, FileRejected
-from .....media.portraits.recipe import (
+from facechain.consensus.audit.model_terms import has_declared_origin
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.media.errors import ExplainedError, FileRejected
+from facechain.media.portraits.recipe import (
     CannotRegenerate,
     PortraitRecipe,
     check_generated,
@@ -35,18 +35,26 @@ from .....media.portraits.recipe import (
     names_portraits,
     portrait_recipe,
 )
-from .....media.system.resources import usable_cores
-from ...base.errors import CheckFailedError, ClientError, ExitCode, RefusedError, UsageError
+from facechain.media.system.resources import usable_cores
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    ExitCode,
+    RefusedError,
+    UsageError,
+)
+
 from .image_reading import read_image, registered_pixels
 from .published_seed import published_seed
 from .regeneration_result import PROVEN, Reproduction, not_tried, outcome_of
 
 if TYPE_CHECKING:
-    from .....consensus.audit.extract_provenance import Provenance
-    from .....consensus.audit.judgement import JudgedClaim, Judgement
-    from .....consensus.image_records import Record
-    from .....media.pixels.pixel_hashing import Pixels
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.audit.extract_provenance import Provenance
+    from facechain.consensus.audit.judgement import JudgedClaim, Judgement
+    from facechain.consensus.image_records import Record
+    from facechain.media.pixels.pixel_hashing import Pixels
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .audit import Audit
     from .bulk_audit import Audited
     from .image_reading import AuditedImage
@@ -279,7 +287,7 @@ class Regenerator:
         if self._policy.open_generator is not None and not names_portraits(provenance):
             return self._policy.open_generator(provenance, checked_seed(provenance, seed))
         recipe = portrait_recipe(provenance, seed)
-        from .....media.regeneration import load_portraits
+        from facechain.media.regeneration import load_portraits
 
         try:
             load_portraits()
@@ -383,7 +391,7 @@ class _PortraitGroup:
             return len(self._members) - 1
 
     def _compare(self) -> list[Reproduction]:
-        from .....media.regeneration import render_portrait_group
+        from facechain.media.regeneration import render_portrait_group
 
         with self._lock:
             self._has_started = True
@@ -394,7 +402,7 @@ class _PortraitGroup:
 
 
 def _compare_portrait(made: Pixels, record: Record, image: AuditedImage | None) -> Reproduction:
-    from .....media.pixels.pixel_hashing import pixel_hash
+    from facechain.media.pixels.pixel_hashing import pixel_hash
 
     if pixel_hash(made) == record.pixel_hash:
         return Reproduction(regenerated=True, text=PROVEN, is_proven=True, difference_levels=0)
@@ -416,16 +424,16 @@ def _decoded(read: ReadFile) -> AuditedImage | None:
 
 def _portrait_file(recipe: PortraitRecipe, record: Record) -> bytes:
     """Encode a portrait as its producer did. A mark or another version of zlib gives other bytes."""
-    from .....media.pixels.png_encoding import encode_png
-    from .....media.regeneration import render_portrait
+    from facechain.media.pixels.png_encoding import encode_png
+    from facechain.media.regeneration import render_portrait
 
     return encode_png(render_portrait(recipe, record.generator_index).to_array())
 
 
 def _examined(data: bytes) -> AuditedImage | None:
-    from .....media.pixels.pixel_hashing import ImageRejected
-    from .....media.verdict.examine_image import examine_image
-    from ....keys.image_encryption import is_encrypted_image
+    from facechain.media.pixels.pixel_hashing import ImageRejected
+    from facechain.media.verdict.examine_image import examine_image
+    from facechain.node.keys.image_encryption import is_encrypted_image
 
     if is_encrypted_image(data):
         raise CheckFailedError(

@@ -12,21 +12,21 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import CheckFailedError, NotFoundError
-from ...base.responses import Fields
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import CheckFailedError, NotFoundError
+from facechain.node.client.base.responses import Fields
 
 if TYPE_CHECKING:
-    from .....consensus.audit.evidence_verification import Subject
-    from .....consensus.audit.judgement import Judgement, TrustAnchors
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.audit.not_found_reliability import Search
-    from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.audit.sibling_proofs import SharedProof
-    from .....consensus.block import SealedHeader
-    from .....consensus.params import Genesis
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.evidence_verification import Subject
+    from facechain.consensus.audit.judgement import Judgement, TrustAnchors
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.not_found_reliability import Search
+    from facechain.consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.audit.sibling_proofs import SharedProof
+    from facechain.consensus.block import SealedHeader
+    from facechain.consensus.params import Genesis
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
 
 Claims: TypeAlias = "dict[bytes, Evidence]"
 """The proofs of all registrations of one image, oldest first, as {bytes of the proof file: the decoded proof}."""
@@ -80,11 +80,11 @@ class PrefetchedVerifier:
         Return None if that is not enough to finish the audit: if the node must be asked for more, or if the
         auditor's saved headers or checkpoint must be updated.
         """
-        from .....consensus.audit.evidence_verification import Subject
-        from .....consensus.audit.judgement import Result, judge, judgement_of
-        from .....consensus.audit.proof_file_format import Evidence
-        from .....consensus.audit.sibling_proofs import SharedProof
-        from .....consensus.base.errors import DecodeError
+        from facechain.consensus.audit.evidence_verification import Subject
+        from facechain.consensus.audit.judgement import Result, judge, judgement_of
+        from facechain.consensus.audit.proof_file_format import Evidence
+        from facechain.consensus.audit.sibling_proofs import SharedProof
+        from facechain.consensus.base.errors import DecodeError
 
         if self._shared is not None and len(evidence) == 1:
             claim = self._shared.judge(evidence[0], subject or Subject(pixel_hash=digest))
@@ -108,7 +108,7 @@ class PrefetchedVerifier:
         return JudgedClaims(judgement=found, proofs=tuple(claims))
 
     def _anchors(self, claims: Claims) -> TrustAnchors:
-        from .....consensus.audit.judgement import TrustAnchors
+        from facechain.consensus.audit.judgement import TrustAnchors
 
         genesis = _genesis_for(self._trust_store, claims)
         if self._trust_store is None or genesis is None:
@@ -143,7 +143,7 @@ async def judge_claims(
     Raises:
         Unproven: the node reports registrations, but sends no decodable evidence for them.
     """
-    from .....consensus.audit.judgement import Result, TrustAnchors, judge
+    from facechain.consensus.audit.judgement import Result, TrustAnchors, judge
 
     if isinstance(ready, JudgedClaims):
         return ready
@@ -186,8 +186,8 @@ async def _fetch(
     Return the proofs, and the node's explanation if it could not supply one of them. The oldest registration
     decides an audit's result, so no proofs are returned if the node has pruned that one.
     """
-    from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.base.errors import DecodeError
+    from facechain.consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.base.errors import DecodeError
 
     found: Claims = {}
     missing, failure = "", None
@@ -234,8 +234,8 @@ def genesis_of(evidence: Evidence) -> Genesis | None:
 
     Return None if it is invalid. The error is reported later, when the proof is verified.
     """
-    from .....consensus.base.errors import DecodeError
-    from .....consensus.params import read_known_genesis
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.consensus.params import read_known_genesis
 
     try:
         return read_known_genesis(evidence.genesis)
@@ -259,7 +259,7 @@ def _subject(digest: bytes, claims: Claims) -> Subject:
 
     It is a file hash if the proofs in `claims` have it only as a file hash. Return it labelled with its kind.
     """
-    from .....consensus.audit.evidence_verification import Subject
+    from facechain.consensus.audit.evidence_verification import Subject
 
     records = [evidence.record.record for evidence in claims.values()]
     is_file = any(record[32:64] == digest for record in records) and all(
@@ -273,7 +273,7 @@ async def search_of(client: NodeApi) -> Search:
 
     Facts that a node of an older release does not report get harmless defaults.
     """
-    from .....consensus.audit.not_found_reliability import Search
+    from facechain.consensus.audit.not_found_reliability import Search
 
     status = await client.status()
     fields = Fields.of("status", status.content)

@@ -8,20 +8,22 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from .....consensus.audit.evidence_verification import Subject
-from .....media.verdict.registry_search import Candidate, VisualSearch, Watermark
-from ...base.asyncio_bridge import in_thread
-from ...base.errors import NotFoundError
+from facechain.consensus.audit.evidence_verification import Subject
+from facechain.media.verdict.registry_search import Candidate, VisualSearch, Watermark
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import NotFoundError
+
 from .near_duplicates import compare_registered, search_near_duplicates
 from .registration_evidence import JudgedClaims, judge_claims
 
 if TYPE_CHECKING:
-    from .....consensus.audit.judgement import Judgement
-    from .....media.matching.comparison import Comparison
-    from .....media.verdict.examine_image import AuditedImage
-    from .....media.watermark.trustmark_reader import TrustMarkReader
-    from ...base.low_level_client import NodeApi
-    from ..trust.trust_store import TrustStore
+    from facechain.consensus.audit.judgement import Judgement
+    from facechain.media.matching.comparison import Comparison
+    from facechain.media.verdict.examine_image import AuditedImage
+    from facechain.media.watermark.trustmark_reader import TrustMarkReader
+    from facechain.node.client.auditing.trust.trust_store import TrustStore
+    from facechain.node.client.base.low_level_client import NodeApi
+
     from .registration_evidence import PrefetchedEvidence
 
 

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from .....media.files.atomic_write import write_durably
-from ...base.errors import UsageError
-from ...base.hash_parsing import parse_hash
-from ...base.node_url import base_url, without_credentials
+from facechain.media.files.atomic_write import write_durably
+from facechain.node.client.base.errors import UsageError
+from facechain.node.client.base.hash_parsing import parse_hash
+from facechain.node.client.base.node_url import base_url, without_credentials
 
 FORMAT: Final = "facechain-fetched-1"
 

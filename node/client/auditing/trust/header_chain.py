@@ -9,17 +9,17 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
-from ...base.errors import CheckFailedError, UsageError
-from ...base.responses import NoProgressError
+from facechain.node.client.base.errors import CheckFailedError, UsageError
+from facechain.node.client.base.responses import NoProgressError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .....consensus.audit.light_client import LightClient, ProvenHeader
-    from .....consensus.audit.state_proof import EntryProof
-    from .....consensus.base.errors import ConsensusError
-    from .....consensus.params import Genesis
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.audit.light_client import LightClient, ProvenHeader
+    from facechain.consensus.audit.state_proof import EntryProof
+    from facechain.consensus.base.errors import ConsensusError
+    from facechain.consensus.params import Genesis
+    from facechain.node.client.base.low_level_client import NodeApi
 
 PAGE_HEADERS: Final = 2_000
 """Headers requested at a time, about 1 MiB."""
@@ -37,7 +37,7 @@ class HeaderChain:
 
     def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
         """Create a chain of block headers that has only the network's first block, or else those in `client`."""
-        from .....consensus.audit.light_client import LightClient
+        from facechain.consensus.audit.light_client import LightClient
 
         self.client: LightClient = client or LightClient.from_genesis(genesis)
         self._items: dict[bytes, ProvenHeader] = {}
@@ -51,8 +51,8 @@ class HeaderChain:
             UsageError: the file is not a headers file.
             CheckFailedError: a header is invalid.
         """
-        from .....consensus.audit.role_and_header_files import decode_headers_file
-        from .....consensus.base.errors import ConsensusError, DecodeError
+        from facechain.consensus.audit.role_and_header_files import decode_headers_file
+        from facechain.consensus.base.errors import ConsensusError, DecodeError
 
         try:
             genesis, items = decode_headers_file(_content(path))
@@ -67,7 +67,7 @@ class HeaderChain:
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> None:
         """Validate and add a header. Raise ConsensusError if it is invalid."""
-        from .....consensus.audit.state_proof import ROLES_ROOT
+        from facechain.consensus.audit.state_proof import ROLES_ROOT
 
         node = self.client.accept(item, now_ms=now_ms)
         self._items.setdefault(node.hash, item)
@@ -80,9 +80,9 @@ class HeaderChain:
         A header needs a proof that its producer was allowed to mine. Headers that share such a proof store it
         only once, with the first of them.
         """
-        from .....consensus.audit.light_client import ProvenHeader
-        from .....consensus.audit.role_and_header_files import encode_headers_file
-        from .....consensus.audit.state_proof import ROLES_ROOT
+        from facechain.consensus.audit.light_client import ProvenHeader
+        from facechain.consensus.audit.role_and_header_files import encode_headers_file
+        from facechain.consensus.audit.state_proof import ROLES_ROOT
 
         roles = dict(self._roles)
         items = []
@@ -103,8 +103,8 @@ class HeaderChain:
         Raises:
             CheckFailedError: the node sent an invalid header, or another one than was requested.
         """
-        from .....consensus.audit.role_and_header_files import decode_frames
-        from .....consensus.base.errors import ConsensusError, Temporary
+        from facechain.consensus.audit.role_and_header_files import decode_frames
+        from facechain.consensus.base.errors import ConsensusError, Temporary
 
         overlap, lowest = OVERLAP_HEADERS, self.client.base.height + 1
         first = max(lowest, self.client.tip.height + 1 - overlap)
@@ -150,7 +150,7 @@ async def sync_headers(
 
     `trusted` is the required network id, if any. `progress` is called with the height reached.
     """
-    from .....media.files.atomic_write import write_durably
+    from facechain.media.files.atomic_write import write_durably
 
     if path.exists():
         chain = read_headers(path, trusted)
@@ -184,7 +184,7 @@ def _content(path: Path) -> bytes:
     If the file does not start with the format's magic bytes, return only its first few bytes. The decoder
     then rejects it without a possibly huge file being read.
     """
-    from .....consensus.audit.role_and_header_files import HEADERS_MAGIC
+    from facechain.consensus.audit.role_and_header_files import HEADERS_MAGIC
 
     with path.open("rb") as file:
         start = file.read(len(HEADERS_MAGIC))

@@ -18,16 +18,17 @@ from functools import cached_property
 from pathlib import Path
 from typing import Self
 
-from .....media.dataset.link import BatchLink
-from ....settings.data_dir import DataDir
-from ...base.asyncio_bridge import in_thread
-from ...base.connection_errors import has_local_remedy
-from ...base.errors import CheckFailedError, ClientError, RefusedError, UsageError
-from ...base.hash_parsing import parse_short_id
-from ...base.links import read_batch_id
-from ...base.low_level_client import NodeApi
-from ...base.node_requests import COMMAND_PATIENCE_SECONDS
-from ...base.node_url import API_VARIABLE, base_url
+from facechain.media.dataset.link import BatchLink
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.connection_errors import has_local_remedy
+from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UsageError
+from facechain.node.client.base.hash_parsing import parse_short_id
+from facechain.node.client.base.links import read_batch_id
+from facechain.node.client.base.low_level_client import NodeApi
+from facechain.node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
+from facechain.node.client.base.node_url import API_VARIABLE, base_url
+from facechain.node.settings.data_dir import DataDir
+
 from .fetched_batches import BatchSource, FetchedBatches
 from .trust_store import TrustStore, read_network, trust_store
 

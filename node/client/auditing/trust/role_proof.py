@@ -5,17 +5,19 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ...base.api_tokens import ask_node
-from ...base.errors import CheckFailedError, UsageError
+from facechain.node.client.base.api_tokens import ask_node
+from facechain.node.client.base.errors import CheckFailedError, UsageError
+
 from .header_chain import HeaderChain, read_headers
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.audit.role_and_header_files import RoleFile, RoleVerdict
-    from ....settings.data_dir import DataDir
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.role_and_header_files import RoleFile, RoleVerdict
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
+
     from .trust_store import TrustStore
 
 
@@ -40,9 +42,9 @@ async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
 
     Raises CheckFailedError if the proof is malformed, or is about another role or key.
     """
-    from .....consensus.audit.role_and_header_files import RoleFile
-    from .....consensus.audit.state_proof import RoleProof
-    from .....consensus.base.errors import DecodeError
+    from facechain.consensus.audit.role_and_header_files import RoleFile
+    from facechain.consensus.audit.state_proof import RoleProof
+    from facechain.consensus.base.errors import DecodeError
 
     genesis = await node.genesis()
     try:
@@ -70,7 +72,7 @@ def fetch_with_headers(
     first brought up to date from the node. None is returned in place of the headers if there is no such
     store, or if the node is on another network.
     """
-    from .....consensus.params import Genesis
+    from facechain.consensus.params import Genesis
 
     async def ask(node: NodeApi) -> tuple[RoleFile, LightClient | None]:
         file = await role_file(node, role, key)
@@ -84,7 +86,7 @@ def fetch_with_headers(
 
 def read_role_file(path: Path) -> RoleFile | None:
     """Read a saved proof of a key's role. Return None for another kind of file, and raise DecodeError if malformed."""
-    from .....consensus.audit.role_and_header_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
+    from facechain.consensus.audit.role_and_header_files import MAX_ROLE_FILE_BYTES, ROLE_MAGIC, RoleFile
 
     with path.open("rb") as file:
         data = file.read(MAX_ROLE_FILE_BYTES + 1)
@@ -110,9 +112,9 @@ def judge_role(
     Raises:
         CheckFailedError: the proof is invalid, or does not cover the height.
     """
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.audit.role_and_header_files import verify_role_file
-    from .....consensus.base.errors import ConsensusError
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.role_and_header_files import verify_role_file
+    from facechain.consensus.base.errors import ConsensusError
 
     anchor = file.proof.anchor
     checked_height = anchor.height if height is None else height
@@ -142,8 +144,8 @@ def verify_role_proof(
     The proof is checked against the block headers in the file `headers`. Without that file, the headers that
     the auditor has saved in its trust store (`keeper`) are used.
     """
-    from .....consensus.base.errors import DecodeError
-    from .....consensus.params import Genesis
+    from facechain.consensus.base.errors import DecodeError
+    from facechain.consensus.params import Genesis
 
     chain = None if headers is None else read_headers(headers, trusted)
     try:

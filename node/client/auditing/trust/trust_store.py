@@ -14,18 +14,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from .....media.files.atomic_write import write_durably
-from ....settings.data_dir import known_network
-from ...base.errors import ClientError, UsageError
-from ...base.hash_parsing import read_digest
+from facechain.media.files.atomic_write import write_durably
+from facechain.node.client.base.errors import ClientError, UsageError
+from facechain.node.client.base.hash_parsing import read_digest
+from facechain.node.settings.data_dir import known_network
 
 if TYPE_CHECKING:
-    from .....consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
-    from .....consensus.audit.judgement import TrustAnchors
-    from .....consensus.audit.light_client import LightClient, TrustedStart
-    from .....consensus.params import Genesis
-    from ....settings.data_dir import DataDir
-    from ...base.low_level_client import NodeApi
+    from facechain.consensus.audit.checkpoint_chain import CheckpointLink, SeenLink
+    from facechain.consensus.audit.judgement import TrustAnchors
+    from facechain.consensus.audit.light_client import LightClient, TrustedStart
+    from facechain.consensus.params import Genesis
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.settings.data_dir import DataDir
 
 HEADERS_KEPT: Final = 1_000
 """How many of the latest headers are stored. They take 160 kB, and ten milliseconds to read."""
@@ -49,7 +49,7 @@ class TrustStore:
 
     def own(self, genesis: Genesis | None = None) -> TrustAnchors:
         """Load what earlier audits verified: the newest checkpoint and, if `genesis` is given, the block headers."""
-        from .....consensus.audit.judgement import TrustAnchors
+        from facechain.consensus.audit.judgement import TrustAnchors
 
         headers = None
         if genesis is not None and genesis.network_id == self.network_id:
@@ -69,8 +69,9 @@ class TrustStore:
         therefore requires `digest`, the hash of any registered image. Without a checkpoint, a first download
         starts at the genesis.
         """
-        from .....consensus.audit.judgement import TrustAnchors
-        from .....consensus.audit.light_client import LightClient
+        from facechain.consensus.audit.judgement import TrustAnchors
+        from facechain.consensus.audit.light_client import LightClient
+
         from .header_chain import HeaderChain
 
         height = (await node.status()).height
@@ -91,9 +92,9 @@ class TrustStore:
         return TrustAnchors(network_id=self.network_id, headers=headers, seen=seen)
 
     def _read_headers(self, genesis: Genesis) -> LightClient | None:
-        from .....consensus.audit.light_client import LightClient
-        from .....consensus.audit.saved_headers import SavedHeaders
-        from .....consensus.base.errors import ConsensusError
+        from facechain.consensus.audit.light_client import LightClient
+        from facechain.consensus.audit.saved_headers import SavedHeaders
+        from facechain.consensus.base.errors import ConsensusError
 
         try:
             version = self._headers_file_version()
@@ -110,8 +111,8 @@ class TrustStore:
         return found.st_ino, found.st_mtime_ns
 
     def _read_link(self) -> SeenLink | None:
-        from .....consensus.audit.checkpoint_chain import SeenLink
-        from .....consensus.base.errors import DecodeError
+        from facechain.consensus.audit.checkpoint_chain import SeenLink
+        from facechain.consensus.base.errors import DecodeError
 
         try:
             return SeenLink.decode(self._checkpoint_file.read_bytes())
@@ -135,7 +136,7 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
     Raises:
         DecodeError: the genesis file is invalid.
     """
-    from ....settings.genesis_file import read_genesis
+    from facechain.node.settings.genesis_file import read_genesis
 
     if isinstance(named, Path):
         return read_genesis(named).network_id
@@ -148,7 +149,7 @@ def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | 
     `named` is the path of its genesis file, or its id in hex. If `named` is None, return the id of the data
     directory's network, or None if it has no network. Raise UsageError if `named` is invalid.
     """
-    from .....consensus.base.errors import DecodeError
+    from facechain.consensus.base.errors import DecodeError
 
     try:
         return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)
@@ -169,9 +170,9 @@ async def fetch_links(node: NodeApi) -> tuple[tuple[CheckpointLink, ...], tuple[
 
     Raises DecodeError if the answer is malformed.
     """
-    from .....consensus.audit.proof_file_format import MAX_EVIDENCE_BYTES, read_links
-    from .....consensus.audit.state_proof import read_path
-    from .....consensus.base.encoding import as_array, unpack
+    from facechain.consensus.audit.proof_file_format import MAX_EVIDENCE_BYTES, read_links
+    from facechain.consensus.audit.state_proof import read_path
+    from facechain.consensus.base.encoding import as_array, unpack
 
     links, path = as_array(unpack(await node.checkpoint_proofs(), max_bytes=MAX_EVIDENCE_BYTES), "links", 2)
     return read_links(links, least=0), read_path(path, "genesis path")
@@ -186,10 +187,10 @@ async def _start_at_link(
     and the checkpoint. If the checkpoints are missing or invalid, return None and `seen`, the checkpoint that
     the auditor knew before.
     """
-    from .....consensus.audit.checkpoint_chain import SeenLink, check_links
-    from .....consensus.audit.light_client import LightClient
-    from .....consensus.audit.proof_file_format import Evidence
-    from .....consensus.base.errors import ConsensusError
+    from facechain.consensus.audit.checkpoint_chain import SeenLink, check_links
+    from facechain.consensus.audit.light_client import LightClient
+    from facechain.consensus.audit.proof_file_format import Evidence
+    from facechain.consensus.base.errors import ConsensusError
 
     try:
         evidence = Evidence.decode(await node.linked_evidence(digest, 0))
@@ -215,12 +216,12 @@ async def _trusted_start(
     `genesis_path` proves that block 0 is an ancestor of that checkpoint. The headers just before it are fetched,
     because validating later headers depends on them.
     """
-    from .....consensus.audit.light_client import TrustedStart
-    from .....consensus.audit.role_and_header_files import decode_frames
-    from .....consensus.base import merkle
-    from .....consensus.block import SealedHeader
-    from .....consensus.chain import context_headers
-    from .....consensus.state_transition import genesis_block
+    from facechain.consensus.audit.light_client import TrustedStart
+    from facechain.consensus.audit.role_and_header_files import decode_frames
+    from facechain.consensus.base import merkle
+    from facechain.consensus.block import SealedHeader
+    from facechain.consensus.chain import context_headers
+    from facechain.consensus.state_transition import genesis_block
 
     zero = genesis_block(genesis)[0]
     height = link.sealed.height
