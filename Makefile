@@ -40,7 +40,7 @@ MODULES ?= $(addprefix consensus/,validation.py proof_of_work.py base/merkle.py 
 BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
 # A file's tests share their fixtures in one worker. Files run in the order that tests/conftest.py gives them.
 BY_FILE := --maxprocesses 8 --dist loadfile --no-loadscope-reorder
-README_STORY := tests/functional/test_tutorials.py::test_readme
+README_STORY := tests/functional/manual/test_tutorials.py::test_readme
 LEFT_OUT := Left out: training and all else that needs PyTorch, slow unit tests, the other tests with nodes, \
   simulations, attacks, fuzzing, the browser, and the data of earlier releases. make test runs them.
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.

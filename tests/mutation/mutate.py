@@ -53,8 +53,8 @@ EXTRA_TESTS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "node/client/marking/queue_move_after_key_rotation.py": (
         f"{MARKING}/test_queue_move_after_key_rotation.py",
-        "tests/functional/test_waiting_images.py::test_a_key_learns_its_predecessors_and_remembers_them",
-        "tests/functional/test_waiting_images.py::test_a_key_with_a_role_or_a_predecessor_asks_only_once",
+        "tests/functional/marks/test_waiting_images.py::test_a_key_learns_its_predecessors_and_remembers_them",
+        "tests/functional/marks/test_waiting_images.py::test_a_key_with_a_role_or_a_predecessor_asks_only_once",
     ),
     "media/anonymization/review/decisions.py": (f"{REVIEW}/test_decisions.py",),
     "media/anonymization/review/apply_decisions.py": (f"{REVIEW}/test_apply_decisions.py",),

@@ -1,7 +1,7 @@
 """A stand-in for the module `ray`, for clusters that no test machine has. Its tasks run in this process.
 
 Like Ray, it pickles a task's arguments, finishes tasks in any order, and runs none that lacks its GPU.
-`tests/functional/test_produce_on_ray.py` uses the real one.
+`tests/functional/producer/test_produce_on_ray.py` uses the real one.
 """
 
 import pickle

@@ -37,7 +37,7 @@ def test_the_commands_in_the_readme_have_the_options_that_it_shows() -> None:
 
 
 def test_no_example_is_hidden_from_the_test_that_runs_them() -> None:
-    """`tests/functional/test_tutorials.py` runs the fenced blocks, and not the indented ones."""
+    """`tests/functional/manual/test_tutorials.py` runs the fenced blocks, and not the indented ones."""
     assert re.findall(r"^    facechain .*", README, re.MULTILINE) == []
 
 

@@ -209,10 +209,10 @@ ELSEWHERE = {
     "protected-statements": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-blocks": "tests/unit/node/peers/rules/test_eviction.py",
     "protected-age": "tests/unit/node/peers/rules/test_eviction.py",
-    "http-body": "tests/functional/test_api_server.py",
-    "http-line": "tests/functional/test_api_server.py",
-    "http-field": "tests/functional/test_api_server.py",
-    "http-headers": "tests/functional/test_api_server.py",
+    "http-body": "tests/functional/api/test_api_server.py",
+    "http-line": "tests/functional/api/test_api_server.py",
+    "http-field": "tests/functional/api/test_api_server.py",
+    "http-headers": "tests/functional/api/test_api_server.py",
 }
 """Rows whose effect a test of their own shows."""
 

@@ -129,7 +129,7 @@ def test_answer_names_uncompared_files_and_the_command_for_an_exact_folder(verif
 @pytest.mark.parametrize("version", WRITERS.values())
 def test_stored_folder_of_each_writer_stays_exact_and_is_renewed_without_a_warning(version, tmp_path):
     folder = shutil.copytree(
-        Path(__file__).parents[1] / f"vectors/fetched-folder-{version}", tmp_path / "faces"
+        Path(__file__).parents[2] / f"vectors/fetched-folder-{version}", tmp_path / "faces"
     )
     network = json.loads((folder / "registration.json").read_text())["network_id"]
     assert verify_data_set(folder, network=network).is_exact

@@ -205,7 +205,7 @@ async def test_only_the_built_in_weights_get_the_figures_of_their_card():
 
 @pytest.mark.parametrize("facts, folder", [(PORTRAITS, "gan/assets/portraits"), (CELEBA, "gan/assets")])
 def test_figures_of_a_built_in_model_are_in_its_card(facts, folder):
-    card = (Path(__file__).parents[2] / folder / "MODEL_CARD.md").read_text(encoding="utf-8")
+    card = (Path(__file__).parents[3] / folder / "MODEL_CARD.md").read_text(encoding="utf-8")
     assert [result for _, result in facts.figures if result not in card] == []
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 OLD_PYTHON = """#!/bin/sh
 [ "$1" = --version ] && echo Python 3.9.1
 exit 1

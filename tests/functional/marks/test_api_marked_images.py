@@ -79,7 +79,7 @@ def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]
     )
     try:
         assert up.returncode == 0, up.stderr
-        page = (Path(__file__).parents[2] / "docs/testnet.md").read_text(encoding="utf-8")
+        page = (Path(__file__).parents[3] / "docs/testnet.md").read_text(encoding="utf-8")
         exports = "\n".join(
             re.findall(r"^(?:  export |    export TOKEN=).*$", up.stderr + page, re.MULTILINE)
         )
@@ -100,7 +100,7 @@ def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]
 def test_an_image_marked_with_curl_is_found_on_another_node_and_served_by_none(
     testnet: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
-    page = (Path(__file__).parents[2] / "docs/api.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/api.md").read_text(encoding="utf-8")
     (steps,) = (
         block for block in re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if PATH in block
     )

@@ -23,7 +23,7 @@ from support.namespaces import ONLY_LOOPBACK
 from support.photographs import YUNET, file_of, needs_yunet, opened, scene
 from support.portrait import make_portrait, picture_of
 
-PATH = {"PYTHONPATH": os.pathsep.join(str(Path(__file__).parents[2] / name) for name in (".layout", "tests"))}
+PATH = {"PYTHONPATH": os.pathsep.join(str(Path(__file__).parents[3] / name) for name in (".layout", "tests"))}
 
 
 def crops(folder, sides):

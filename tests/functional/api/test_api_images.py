@@ -135,7 +135,7 @@ async def test_what_one_request_and_all_together_may_take_is_bounded(
 
 @pytest.mark.skipif(shutil.which("curl") is None, reason="expected curl")
 def test_the_first_steps_of_the_page_work(data_dir: Path, tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs/api.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[3] / "docs/api.md").read_text(encoding="utf-8")
     steps, _marking = re.findall(r"^```sh\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (tmp_path / "face.png").write_bytes(make_picture(1).data)
     token = Tokens(data_dir / "tokens").add("museum", Scope.SUBMIT, SUBMITTER)

@@ -11,7 +11,7 @@ from support.api_thread import ApiThread
 from support.chain import SUBMITTER
 from support.pictures import make_picture
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 PAGE = (DOCS / "client.md").read_text(encoding="utf-8")
 EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 PICTURES = {f"{number}.png": make_picture(number) for number in range(1, 4)}

@@ -22,7 +22,7 @@ from support.portrait import portrait_file
 from support.portrait_batches import checkpoint, register
 from support.submitting import submit
 
-IMITATION = Path(__file__).parents[1] / "support" / "other_systems"
+IMITATION = Path(__file__).parents[2] / "support" / "other_systems"
 COMMANDS_IN_TURN = """
 import json, sys
 from facechain.cli.main import main

@@ -30,7 +30,7 @@ from support.api_thread import ApiThread
 from support.node_processes import WarmNodeProcess
 from support.pictures import make_picture
 
-DOCKER = Path(__file__).resolve().parents[2] / "docker"
+DOCKER = Path(__file__).resolve().parents[3] / "docker"
 NODES = ("validator1", "validator2", "validator3", "producer")
 
 

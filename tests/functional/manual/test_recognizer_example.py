@@ -21,7 +21,7 @@ SMALL = ("--people", "4", "--per-person", "4", "--side", "48", "--width", "4", "
 @pytest.fixture
 def example(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    path = Path(__file__).parents[2] / "docs/examples/train_recognizer.py"
+    path = Path(__file__).parents[3] / "docs/examples/train_recognizer.py"
     spec = importlib.util.spec_from_file_location(path.stem, path)
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -24,7 +24,7 @@ from support.environments import Environment, make_environment
 from support.ports import free_ports
 from support.submitting import images
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 FOLDERS = ("cli", "consensus", "gan", "media", "node")
 PRODUCER_ONLY = ("torch", "torchvision", "sklearn", "safetensors", "matplotlib", "fsspec", "tqdm")
 needs_git = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this source is no git repository")

@@ -28,7 +28,7 @@ from support.stored_chain import fill_store
 from support.submitting import images
 from support.warm_start import warm_facechain
 
-DOCKER = Path(__file__).parents[2] / "docker"
+DOCKER = Path(__file__).parents[3] / "docker"
 SERVICES = ("facechain", "facechain-witness", "facechain-producer")
 PASSPHRASE = "open sesame\n"
 

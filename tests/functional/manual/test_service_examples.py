@@ -17,7 +17,7 @@ from support.chain import SUBMITTER
 from support.marking import chain
 from support.portrait import make_portrait, picture_of
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 
 pytestmark = pytest.mark.power
 
-TESTS = Path(__file__).parents[1]
+TESTS = Path(__file__).parents[2]
 
 
 def check_power(*options):
