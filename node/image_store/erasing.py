@@ -45,6 +45,7 @@ class Eraser:
         self._states = FileStates()
         self._groups = GroupIndex()
         self._known = 0
+        self._seen: set[Erasure] = set()
         self._by_administrators: set[Erasure] = set()
         self._wake = asyncio.Event()
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())
@@ -75,12 +76,17 @@ class Eraser:
     def _new_requests(self) -> list[Erasure]:
         with self._chain.snapshot() as chain:
             found = self._chain.erasures.since(chain, self._known)
+        new = []
         for item in found:
             with self._chain.snapshot() as chain:
-                if _is_by_administrator(chain, item.statement):
-                    self._by_administrators.add(item.erasure)
+                is_by_administrator = _is_by_administrator(chain, item.statement)
+            if is_by_administrator:
+                self._by_administrators.add(item.erasure)
+            if is_by_administrator or item.erasure not in self._seen:  # other repetitions delete nothing more
+                new.append(item.erasure)
+        self._seen.update(new)
         self._known += len(found)
-        return [item.erasure for item in found]
+        return new
 
     def _erase(self, requests: Sequence[Erasure]) -> None:
         named: set[bytes] = set()

@@ -82,7 +82,7 @@ class Download:
 
 
 class DownloadPlaces:
-    """The running downloads of one kind, oldest first."""
+    """The running downloads of one kind, in the order in which their places were taken."""
 
     def __init__(self) -> None:
         self._running: list[Download] = []
@@ -98,7 +98,9 @@ class DownloadPlaces:
         """Give a download a place for the duration of the block. Ask `has_room` first."""
         if len(self._holders()) >= limit:
             download.replaces = self._giving_way(limit, download.visitor)
-        self._running.append(download)
+        # It takes that one's position too, because the last holder has the spare place.
+        at = len(self._running) if download.replaces is None else self._running.index(download.replaces)
+        self._running.insert(at, download)
         try:
             yield
         finally:

@@ -21,6 +21,7 @@ from facechain.consensus.base.hashing import sha256
 from facechain.media.dataset.attachments import RecordedFile
 from facechain.media.formats.identification import format_of
 from facechain.media.pixels.frames import check_image, is_intact_png
+from facechain.media.pixels.limits import ImageRejected
 from facechain.media.system.resources import usable_cores
 from facechain.node.image_store.attached_files import WrongContentError, unfinished_image
 from facechain.node.image_store.fetched_cache import FetchedImages
@@ -369,7 +370,11 @@ class ImageFileStore:
             or space.used_bytes + self._writing_bytes + len(data) > space.capacity_bytes
         ):
             self.files.attached.remove_unfinished_images([digest])
-        self.put(digest, data)
+        try:
+            self.put(digest, data)
+        except ImageRejected:
+            self.files.attached.remove_unfinished_images([digest])
+            raise
 
     def keep_piece(
         self, batch: bytes, file: RecordedFile, offset: int, data: bytes, *, what: str = "an attachment"

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from aiohttp import web
 
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
 from facechain.media.files.file_sources import HEAD_BYTES
@@ -85,6 +89,10 @@ def uploaded_statement(request: web.Request) -> bytes:
     """Return the pieces of the statement that the parameter `uploaded` names, or nothing without that parameter."""
     if (name := request.query.get("uploaded")) is None:
         return b""
-    if (data := context_of(request).statement_pieces.get(read_hash(name, "uploaded"))) is None:
-        raise ApiProblem(409, "wrong-offset", "this node has no pieces of the statement; send it again")
-    return data
+    pieces, wanted = context_of(request).statement_pieces, read_hash(name, "uploaded")
+    data = pieces.get(wanted, b"")
+    with suppress(DecodeError):
+        if Statement.decode(data, max_bytes=len(data)).id == wanted:
+            return data
+    pieces.pop(wanted, None)
+    raise ApiProblem(409, "wrong-offset", "this node does not have the statement's pieces; send it again")

@@ -666,6 +666,12 @@ class BatchDelivery:
                     await retries.pause_or_raise(error)
                     if await statement_in_pieces(self._client, statement):
                         submit = self._client.submit_uploaded
+                elif (
+                    submit != self._client.submit
+                    and isinstance(error, NodeRefused)
+                    and error.code == "wrong-offset"
+                ):
+                    submit = self._client.submit  # the node has lost the pieces
                 elif seconds is None or seconds > self._seconds_left():
                     raise
                 else:

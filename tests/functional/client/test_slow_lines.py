@@ -107,6 +107,20 @@ def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(keeper, c
         assert Statement.decode(asyncio.run(download())).id == name
 
 
+def test_statement_is_sent_again_if_the_node_has_wrong_pieces(keeper, capsys, monkeypatch):
+    finish, spoiled = NodeApi.submit_uploaded, []
+
+    async def spoil_once(client, statement):
+        if not spoiled:
+            spoiled.append(await client.put_statement_piece(statement.id, 0, b"other bytes"))
+        return await finish(client, statement)
+
+    monkeypatch.setattr(NodeApi, "submit_uploaded", spoil_once)
+    with SlowLine(keeper.server.port, mean_bytes_between_drops=40_000, bytes_per_second=400_000) as line:
+        assert output(capsys, *submit(noise(800, 8), "--api", line.url, "--no-objects"))["complete"]
+    assert spoiled
+
+
 def test_thumbnails_arrive_despite_drops(keeper, capsys):
     with SlowLine(keeper.server.port, mean_bytes_between_drops=60_000) as line:
         receipt = output(capsys, *submit(noise(20, 128), "--api", line.url, "--unpublished"))
