@@ -81,7 +81,7 @@ def measure(kind, work, folder):
     with single_server(lab) as node:
         if not folder.exists():
             write_images(kind, folder, node, lab)
-        receipt, up = over_line(node, settings, ("submit", "--batch", folder, "--wait", 1, "--data-dir", lab))
+        receipt, up = over_line(node, settings, ("submit", "--batch", folder, "--data-dir", lab))
         timed(facechain_command("submit", "--resume", "--wait", "final", "--data-dir", str(lab)), node)
         fetch = ("fetch", receipt["link"], "--out", work / "copy", "--data-dir", work / "reader")
         fetched, down = over_line(node, settings, fetch)

@@ -45,6 +45,8 @@ SMALL_AHEAD: Final = 16
 PROCESSES: Final = min(7, usable_cores() - 1)
 PROCESSES_FROM: Final = 4_096
 """Minimum number of small images for which worker processes are worth starting."""
+WEIGHT_BYTES: Final = 2**13
+"""Towards that number, a file counts once for each this many bytes, since a portrait takes longer than a thumbnail."""
 
 Progress = Callable[[int, int], None]
 """A progress callback, called with the number of images done and the total."""
@@ -110,7 +112,7 @@ def examine_each(
                     return
                 examined = waiting.popleft().result()
                 if _are_small(examined):
-                    small.expect(len(names) - done)
+                    small.expect((len(names) - done) * _weight(examined))
                     examine, ahead = small.examine, small.ahead
                 else:
                     examine, ahead = partial(examine_names, source), DECODE_AHEAD
@@ -171,6 +173,11 @@ def _are_small(examined: Sequence[ImageFacts | BatchRejected]) -> bool:
     images = [found for found in examined if isinstance(found, ImageFacts)]
     has_few_bytes = sum(image.size_bytes for image in images) < SMALL_BYTES * len(images)
     return has_few_bytes or (bool(images) and all(map(_suits_bulk_decoding, images)))
+
+
+def _weight(examined: Sequence[ImageFacts | BatchRejected]) -> int:
+    size_bytes = sum(found.size_bytes for found in examined if isinstance(found, ImageFacts))
+    return 1 + size_bytes // (WEIGHT_BYTES * len(examined))
 
 
 def _suits_bulk_decoding(image: ImageFacts) -> bool:
