@@ -10,6 +10,7 @@ stop the others; a failure of the node does. Either is reported in the result an
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -40,9 +41,10 @@ if TYPE_CHECKING:
 UPLOADS_AT_ONCE: Final = 8
 """How many images are uploaded in parallel to a node of an older release, which takes one image per request."""
 
-GROUPS_AT_ONCE: Final = 2
+GROUPS_AT_ONCE: Final = 4
+"""Enough requests to keep the line busy while the node stores the files of one."""
 GROUP_IMAGES: Final = 4_096
-GROUP_BYTES: Final = 8 * 2**20
+GROUP_BYTES: Final = 4 * 2**20
 """Maximum total size of the image files that are read at once. A slow line gets them in several requests."""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
@@ -312,6 +314,8 @@ class _Upload:
         retries = self._client.retries()
         while files and self._failure is None:
             count = fitting_count((len(data) for _, data in files), self._client.upload_size.value)
+            if count < len(files):  # requests of equal size would end together, and leave the line idle
+                count = random.randint((count + 1) // 2, count)  # noqa: S311
             is_in_pieces = not count and self._takes_pieces
             try:
                 await self._send(files[: count or 1])
