@@ -12,12 +12,14 @@ import time
 import traceback
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import lru_cache, partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, cast
 from unittest.mock import patch
 
-from facechain.consensus import state_transition
+from facechain.consensus import state_transition, statement
+from facechain.consensus.block import Body, SealedHeader
+from facechain.consensus.statement import Statement, StatementHeader
 from facechain.node import service
 from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.mempool import MempoolLimits
@@ -79,11 +81,21 @@ def installed(events: Scheduler, pool_limits: MempoolLimits) -> Iterator[None]:
         (reference, "NOTICE_DAYS", 0),
         (service, "ApiServer", NoApi),
         (service, "ChainRunner", SimpleNamespace(open=partial(ChainRunner.open, limits=pool_limits))),
+        # Every node decodes the same bytes many times, and the results are immutable. This only saves time.
+        *(
+            (kind, "decode", _remembered(kind.decode))
+            for kind in (Body, SealedHeader, Statement, StatementHeader)
+        ),
+        (statement, "decode_payload", _remembered(statement.decode_payload)),
     )
     with ExitStack() as stack:
         for owner, name, value in table:
             stack.enter_context(patch.object(owner, name, value))
         yield
+
+
+def _remembered(decode):
+    return staticmethod(lru_cache(4_096)(decode))
 
 
 def _time_ns(events: Scheduler) -> int:
