@@ -13,11 +13,12 @@ import json
 import sys
 import tempfile
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from bench.lab_server import single_server, timed
+from bench.lab_server import processor_seconds, single_server, timed
 from facechain.cli.testnet.process import facechain_command
 from support.noise import noise
 from support.slow_line import SlowLine
@@ -63,7 +64,17 @@ def write_images(kind, folder, node, lab):
         noise(*NOISE[kind], folder)
 
 
+def wait_until_idle(node):
+    """A new node compiles its miner, and would take a core from the command. A real one is on another machine."""
+    for _ in range(30):
+        before = processor_seconds(node.pid)
+        time.sleep(1)
+        if processor_seconds(node.pid) - before < 0.1:
+            return
+
+
 def over_line(node, settings, command):
+    wait_until_idle(node)
     with SlowLine(urlsplit(node.api).port, **settings) as line:
         printed, times = timed(facechain_command(*map(str, command), "--api", line.url, "--json"), node)
     times |= {"drops": line.drops, "carried_bytes": line.up.carried_bytes + line.down.carried_bytes}
