@@ -867,6 +867,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
         "node.client.batch.batch_rejection",
         "node.client.batch.open_folder_or_archive",
         "media.files.zip_archive",
+        "node.client._compat",
     ),
 }
 """Old path of a module whose names are in several modules now."""
@@ -1283,6 +1284,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "stored_turn": "stored_orientation",
     },
     "media.pixels.open_image": {
+        "PNG_SIGNATURE": "media.formats.identification:PNG_SIGNATURE",
         "BMP": "media.formats.identification:BMP",
         "BRAND_BYTES": "media.formats.identification:BRAND_BYTES",
         "Format": "media.formats.identification:Format",
