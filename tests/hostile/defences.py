@@ -107,6 +107,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "solicitation": patched("node.wire.session_rules:Session", _check_awaited=nothing),
     "phases": patched("node.wire.session_rules:Session", _check_phase=nothing),
     "idle-time": timeouts(idle=FOR_EVER),
+    "lowest-rate": default("node.wire.limits:Timeouts", lowest_bytes_per_second=1),
     "pong-time": timeouts(pong=FOR_EVER),
     "close-time": timeouts(close=FOR_EVER),
     "connect-time": timeouts(connect=FOR_EVER),

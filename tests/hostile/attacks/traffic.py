@@ -156,6 +156,20 @@ async def silence(arena: Arena) -> Seen:
     return Seen(reason=await arena.reason(peer, 12))
 
 
+@attack(expects="idle-timeout", covers=("lowest-rate",), scaled=True, without="lowest-rate")
+async def trickled_frame(arena: Arena) -> Seen:
+    """A peer that begins a frame, and sends a few bytes of it each second."""
+    peer = await arena.join({wire.Ping: silent})
+    await asyncio.sleep(1)  # no answer of the peer may land inside the frame
+    peer.socket.writer.write(peer.socket.header(100_000))
+    for _ in range(40):
+        if peer.ended.done():
+            break
+        peer.socket.writer.write(bytes(1))
+        await asyncio.sleep(0.4)
+    return Seen(reason=await arena.reason(peer, 0.1))
+
+
 @attack(expects="ping-timeout", covers=("pong", "ping-interval"), scaled=True, without="pong-time")
 async def deaf_talker(arena: Arena) -> Seen:
     """A peer that talks and never answers a ping."""
