@@ -7,6 +7,7 @@ from contextlib import suppress
 from aiohttp import web
 
 from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, RecordedFile
@@ -92,7 +93,9 @@ def uploaded_statement(request: web.Request) -> bytes:
     pieces, wanted = context_of(request).statement_pieces, read_hash(name, "uploaded")
     data = pieces.get(wanted, b"")
     with suppress(DecodeError):
-        if Statement.decode(data, max_bytes=len(data)).id == wanted:
+        found = Statement.decode(data, max_bytes=len(data))
+        is_whole = found.id == wanted and sha256(found.payload) == found.header.payload_hash
+        if is_whole and found.has_valid_signature(context_of(request).node.chain.network_id):
             return data
     pieces.pop(wanted, None)
     raise ApiProblem(409, "wrong-offset", "this node does not have the statement's pieces; send it again")

@@ -107,12 +107,18 @@ def test_statement_arrives_although_the_line_never_lasts_for_all_of_it(keeper, c
         assert Statement.decode(asyncio.run(download())).id == name
 
 
-def test_statement_is_sent_again_if_the_node_has_wrong_pieces(keeper, capsys, monkeypatch):
+@pytest.mark.parametrize("part", ["everything", "payload", "signature"])
+def test_statement_is_sent_again_if_the_node_has_wrong_pieces(keeper, capsys, monkeypatch, part):
     finish, spoiled = NodeApi.submit_uploaded, []
 
     async def spoil_once(client, statement):
         if not spoiled:
-            spoiled.append(await client.put_statement_piece(statement.id, 0, b"other bytes"))
+            data = statement.encode()
+            right = getattr(statement, part, data)
+            async with NodeApi(keeper.url, token=keeper.token) as direct:
+                spoiled.append(
+                    await direct.put_statement_piece(statement.id, 0, data.replace(right, right[::-1]))
+                )
         return await finish(client, statement)
 
     monkeypatch.setattr(NodeApi, "submit_uploaded", spoil_once)
