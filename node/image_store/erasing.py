@@ -76,15 +76,17 @@ class Eraser:
     def _new_requests(self) -> list[Erasure]:
         with self._chain.snapshot() as chain:
             found = self._chain.erasures.since(chain, self._known)
-        new = []
+        new, on_chain = [], set()
         for item in found:
             with self._chain.snapshot() as chain:
                 is_by_administrator = _is_by_administrator(chain, item.statement)
+                if chain.place_of(item.erasure.batch) is not None:  # a restored chain may get the batch later
+                    on_chain.add(item.erasure)
             if is_by_administrator:
                 self._by_administrators.add(item.erasure)
             if is_by_administrator or item.erasure not in self._seen:  # other repetitions delete nothing more
                 new.append(item.erasure)
-        self._seen.update(new)
+        self._seen |= on_chain
         self._known += len(found)
         return new
 

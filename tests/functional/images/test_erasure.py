@@ -9,6 +9,7 @@ import pytest
 from facechain.cli.main import run
 from facechain.consensus.payloads import Retract
 from facechain.node.client import AsyncNodeClient, NotFoundError, RefusedError, UsageError, verify_proof
+from facechain.node.image_store.erasing import Eraser
 from facechain.node.keys.keystore import Keystore
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
@@ -66,6 +67,30 @@ async def test_an_erased_file_goes_from_nodes_that_are_online_offline_restored_o
         assert not await shows(node, FIRST)
         await node.until(lambda: not on_disk(offline, FIRST))
         assert await shows(node, SECOND)
+
+
+async def test_repeated_erasure_deletes_the_files_of_a_batch_that_a_restore_had_lost(tmp_path, monkeypatch):
+    monkeypatch.setattr("facechain.node.image_store.erasing.AGAIN_SECONDS", 3_600)
+    authors, own, backup = Authors(), tmp_path / "own", tmp_path / "backup"
+    batch = authors.batch(SUBMITTER, [FIRST])
+    blocks = [authors.builder.mine([item]) for item in (batch, authors.erasure(SUBMITTER, batch))]
+    async with live_node(own, authors.genesis) as node:
+        node.node.peering.images.uploaded.write(FIRST.file_hash, FIRST.data)
+    await asyncio.to_thread(db, own, "backup", "--out", backup)
+    async with live_node(own, authors.genesis) as node:
+        for block in blocks:
+            await node.node.submit_block(block)
+        await node.until(lambda: not on_disk(own, FIRST))
+    await asyncio.to_thread(db, own, "restore", backup, "--replace")
+    erase, passes = Eraser._erase, []
+    monkeypatch.setattr(Eraser, "_erase", lambda *arguments: passes.append(erase(*arguments)))
+    async with live_node(own, authors.genesis) as node:
+        await node.until(lambda: passes)
+        assert on_disk(own, FIRST), "without its batch, the node cannot know that the file is meant"
+        for block in blocks:
+            await node.node.submit_block(block)
+        await authors.mine(node, authors.erasure(SUBMITTER, batch))
+        await node.until(lambda: not on_disk(own, FIRST))
 
 
 async def test_a_pruned_node_and_one_from_its_snapshot_find_an_erasure_in_dropped_blocks(tmp_path, capsys):
