@@ -281,7 +281,8 @@ def main() -> None:
 def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
     if not (advice_of(error) or isinstance(error, click.MissingParameter)):
         return None
-    if not IS_POSIX:  # Windows has no keys, nodes or test networks
+    has_nodes = bool(IS_POSIX)  # Windows has no keys, nodes or test networks
+    if not has_nodes:
         from facechain.node.client.base.node_requests import START_THE_NODE
 
         is_down = advice_of(error) == START_THE_NODE

@@ -39,7 +39,7 @@ def expects_node(config: NodeConfig, *, is_named: bool) -> bool:
     if config != NodeConfig(data_dir=config.data_dir):
         return IS_POSIX
     # The operator may have mistyped the directory, or left out that of the service.
-    return IS_POSIX and (is_named or SERVICE_DATA_DIR.is_dir())
+    return (is_named or SERVICE_DATA_DIR.is_dir()) and IS_POSIX
 
 
 def examine_installation(config: NodeConfig) -> Iterator[DoctorFinding]:
