@@ -120,7 +120,7 @@ class DownloadPlaces:
         )
 
     def _giving_way(self, limit: int, visitor: Visitor | None) -> Download | None:
-        """Return the download that must give its place to `visitor`. Of several it is the newest, which loses least."""
+        """Return the download that must give its place to `visitor`. Of several it is the last, mostly the newest."""
         by_visitor: dict[Visitor, list[Download]] = {}
         for item in reversed(self._holders()):
             by_visitor.setdefault(item.visitor, []).append(item)
