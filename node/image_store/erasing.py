@@ -20,6 +20,7 @@ from facechain.consensus.withhold_or_erase_requests import Erasure, FileState
 from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.erasure_requests import SignedErasure
 from facechain.node.proofs.file_serving_status import FileStates
 
 from .attachment_status import DueDeletion, deletes_image
@@ -46,6 +47,8 @@ class Eraser:
         self._groups = GroupIndex()
         self._known = 0
         self._seen: set[Erasure] = set()
+        self._waiting: set[SignedErasure] = set()
+        """Requests whose batch the chain lacks, as after a restore. They are repeated when it is back."""
         self._by_administrators: set[Erasure] = set()
         self._wake = asyncio.Event()
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())
@@ -76,17 +79,19 @@ class Eraser:
     def _new_requests(self) -> list[Erasure]:
         with self._chain.snapshot() as chain:
             found = self._chain.erasures.since(chain, self._known)
-        new, on_chain = [], set()
-        for item in found:
+            waiting = {
+                item for item in (*self._waiting, *found) if chain.place_of(item.erasure.batch) is None
+            }
+        new = []
+        for item in (*(self._waiting - waiting), *found):
             with self._chain.snapshot() as chain:
                 is_by_administrator = _is_by_administrator(chain, item.statement)
-                if chain.place_of(item.erasure.batch) is not None:  # a restored chain may get the batch later
-                    on_chain.add(item.erasure)
             if is_by_administrator:
                 self._by_administrators.add(item.erasure)
             if is_by_administrator or item.erasure not in self._seen:  # other repetitions delete nothing more
                 new.append(item.erasure)
-        self._seen |= on_chain
+        self._seen |= set(new) - {item.erasure for item in waiting}
+        self._waiting = waiting
         self._known += len(found)
         return new
 

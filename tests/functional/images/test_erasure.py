@@ -69,7 +69,7 @@ async def test_an_erased_file_goes_from_nodes_that_are_online_offline_restored_o
         assert await shows(node, SECOND)
 
 
-async def test_repeated_erasure_deletes_the_files_of_a_batch_that_a_restore_had_lost(tmp_path, monkeypatch):
+async def test_erased_files_are_deleted_when_a_restored_node_gets_their_batch_again(tmp_path, monkeypatch):
     monkeypatch.setattr("facechain.node.image_store.erasing.AGAIN_SECONDS", 3_600)
     authors, own, backup = Authors(), tmp_path / "own", tmp_path / "backup"
     batch = authors.batch(SUBMITTER, [FIRST])
@@ -87,9 +87,7 @@ async def test_repeated_erasure_deletes_the_files_of_a_batch_that_a_restore_had_
     async with live_node(own, authors.genesis) as node:
         await node.until(lambda: passes)
         assert on_disk(own, FIRST), "without its batch, the node cannot know that the file is meant"
-        for block in blocks:
-            await node.node.submit_block(block)
-        await authors.mine(node, authors.erasure(SUBMITTER, batch))
+        await node.node.submit_block(blocks[0])
         await node.until(lambda: not on_disk(own, FIRST))
 
 
