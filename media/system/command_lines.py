@@ -9,7 +9,6 @@ import shlex
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
-from urllib.parse import quote
 
 from .platforms import IS_POSIX
 
@@ -57,6 +56,8 @@ def in_turn(first: str, second: str) -> str:
 
 def quote_url(url: str) -> str:
     """Quote a URL for a reader whose shell is unknown. What any shell expands in double quotes is percent-encoded."""
+    from urllib.parse import quote  # `--help` loads this module
+
     encoded = quote(url, safe=":/[]%+?=")
     return encoded if re.fullmatch(r"[\w.:/-]+", encoded) else f'"{encoded}"'
 

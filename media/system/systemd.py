@@ -4,14 +4,18 @@ The protocols are those of sd_notify(3), sd-daemon(3) and systemd.exec(5). Outsi
 set, and nothing here has an effect.
 """
 
+from __future__ import annotations
+
 import os
 import sys
 from contextlib import suppress
 from enum import IntEnum
-from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from .platforms import IS_POSIX
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 NOTIFY_SECONDS: Final = 30
 
@@ -47,6 +51,8 @@ def with_priority(text: str, priority: Priority) -> str:
 
 def unit_of_credential(file: Path) -> str | None:
     """Return the name of the unit to which systemd has given `file` as a credential, or None for any other file."""
+    from pathlib import Path  # `--help` loads this module
+
     folder = os.environ.get("CREDENTIALS_DIRECTORY")
     return file.parent.name if folder and file.parent == Path(folder) else None
 
