@@ -25,7 +25,7 @@ PORTRAITS: Final = replace(
             "0.53%",
         ),
         ("Accuracy on LFW of a recogniser that learned from 16,000 portraits of high variety", "87.6%"),
-        ("Images of all varieties that match one of the 19,316 real faces behind it", "1 of 8,000"),
+        ("Images of all varieties that closely match one of the 19,316 real faces behind it", "1 of 8,000"),
         (
             "AUC of three membership attacks on its last training run, which is no better than guessing",
             "0.48 to 0.51",
