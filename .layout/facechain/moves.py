@@ -952,6 +952,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "audit_many": "cli._compat:audit_many",
         "IDS_MAX": "node.client.auditing.data_set.subjects:IDS_MAX",
     },
+    "cli.registry.audit_output": {
+        "exact_choice": "cli.registry.data_set_options:exact_choice",
+        "exact_option": "cli.registry.data_set_options:exact_option",
+        "subset_option": "cli.registry.data_set_options:subset_option",
+    },
     "cli.registry.download_block_headers": {
         "check_network": "node.client.auditing.trust.header_chain:check_network"
     },

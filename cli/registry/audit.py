@@ -32,7 +32,7 @@ from facechain.cli.output_formatting.audit import audit_json, audit_lines
 from facechain.node.client.auditing.data_set.subjects import may_be_batch
 
 from .audit_many import AuditRun, is_many
-from .audit_output import exact_choice, exact_option, subset_option
+from .data_set_options import exact_choice, exact_option, subset_option
 
 if TYPE_CHECKING:
     from facechain.cli.common.regeneration import RegenerationOptions

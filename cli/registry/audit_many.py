@@ -24,7 +24,6 @@ from facechain.node.client.auditing.data_set.subjects import BatchIds, may_be_ba
 from facechain.node.client.base.errors import NotFoundError, UnreachableError
 from facechain.node.client.base.hash_parsing import hash_unless_file, parse_short_id
 
-from .audit_output import AuditOutput
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
@@ -35,6 +34,8 @@ if TYPE_CHECKING:
     from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.settings.data_dir import DataDir
+
+    from .audit_output import AuditOutput
 
 ResultT = TypeVar("ResultT")
 
@@ -104,6 +105,8 @@ class AuditRun:
         """Audit batches and data sets as wholes and other images one by one, and return the most severe exit code."""
         from facechain.cli.output_formatting.audit_file import open_audit_file
         from facechain.media.dataset.forms import holds_many
+
+        from .audit_output import AuditOutput
 
         regenerate = bool(self.policy.regenerate)
         with nullcontext() if out is None else open_audit_file(out, regenerate=regenerate) as file:

@@ -8,8 +8,6 @@ from collections.abc import Iterable, Sequence
 from tempfile import SpooledTemporaryFile
 from typing import IO, TYPE_CHECKING, Any, Final
 
-import click
-
 from facechain.cli.common.output import emit, emit_report, say, say_left_out, show
 from facechain.cli.errors import ExitCode, UsageError
 from facechain.cli.output_formatting.bulk_audit_lines import (
@@ -37,25 +35,7 @@ if TYPE_CHECKING:
 
     from .next_commands import NextCommands
 
-subset_option = click.option(
-    "--subset",
-    is_flag=True,
-    help="Accept a data set that has only some images of its batch, or has them under other names.",
-)
-exact_option = click.option(
-    "--exact",
-    is_flag=True,
-    help="Exit with 2 unless the data set is a folder with only what `fetch` writes, and no image is a photograph. "
-    "This implies --regenerate.",
-)
 _HELD_IN_MEMORY_BYTES: Final = 2**24
-
-
-def exact_choice(regenerate: bool | None, *, exact: bool) -> bool | None:  # noqa: FBT001 - a value, not a switch
-    """Return which images are generated again, given the choice of the flags --regenerate and --no-regenerate."""
-    if exact and regenerate is False:
-        raise UsageError("--exact generates every image again", advice="leave out --no-regenerate")
-    return True if exact else regenerate
 
 
 class AuditOutput(AuditListener):

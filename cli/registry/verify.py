@@ -38,7 +38,8 @@ from facechain.cli.output_formatting.evidence_checks import other_image_lines
 from facechain.node.client.auditing.image.audit import Audit, Result
 from facechain.node.client.auditing.trust.trust_store import trust_store
 
-from .audit_output import AuditOutput, exact_choice, exact_option, subset_option
+from .audit_output import AuditOutput
+from .data_set_options import exact_choice, exact_option, subset_option
 from .next_commands import NextCommands
 
 if TYPE_CHECKING:
