@@ -281,8 +281,8 @@ def main() -> None:
 def _fitted_step(error: BaseException, given: Sequence[str]) -> str | None:
     if not (advice_of(error) or isinstance(error, click.MissingParameter)):
         return None
-    has_nodes = bool(IS_POSIX)  # Windows has no keys, nodes or test networks
-    if not has_nodes:
+    has_nodes = bool(IS_POSIX)  # with the constant, mypy for Windows would report dead code below
+    if not has_nodes:  # Windows has no keys, nodes or test networks
         from facechain.node.client.base.node_requests import START_THE_NODE
 
         is_down = advice_of(error) == START_THE_NODE

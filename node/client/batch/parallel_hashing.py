@@ -46,7 +46,7 @@ PROCESSES: Final = min(7, usable_cores() - 1)
 PROCESSES_FROM: Final = 4_096
 """Minimum number of small images for which worker processes are worth starting."""
 WEIGHT_BYTES: Final = 2**13
-"""Towards that number, a file counts once for each this many bytes, since a portrait takes longer than a thumbnail."""
+"""Larger files take longer, so this many bytes count as one more image towards `PROCESSES_FROM`."""
 
 Progress = Callable[[int, int], None]
 """A progress callback, called with the number of images done and the total."""
