@@ -1,0 +1,23 @@
+"""Asks the person at a terminal a yes/no question before a step that cannot be undone.
+
+A script is never asked. Each caller decides what happens when `can_ask` is false.
+"""
+
+import sys
+
+import click
+
+from facechain.cli.terminal_text import for_stderr
+
+
+def can_ask() -> bool:
+    """Return whether a person can see a question and answer it, which needs a terminal on stdin and on stderr."""
+    return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
+
+
+def confirm(question: str) -> bool:
+    """Ask a yes/no question on stderr, and return whether the answer is yes.
+
+    An empty answer means no. Without a terminal, nothing is asked or read, and the result is false.
+    """
+    return can_ask() and click.confirm(for_stderr(question), default=False, err=True)
