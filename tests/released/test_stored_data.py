@@ -34,9 +34,8 @@ def test_every_recorded_answer_is_given(environment: Path, release: str) -> None
 
 
 def test_every_release_has_a_record() -> None:
-    assert {"7d22a30", "a9bab1c", "4f1e3ac", "e04cdb3", "df6eb01", "75fde83", "1c44f9f", "152002d"} <= set(
-        RELEASES
-    )
+    commits = "7d22a30 a9bab1c 4f1e3ac e04cdb3 df6eb01 75fde83 1c44f9f 152002d a69a223"
+    assert set(commits.split()) <= set(RELEASES)
 
 
 def test_an_answer_may_have_more_fields() -> None:

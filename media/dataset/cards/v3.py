@@ -1,4 +1,7 @@
-"""The wording of `facechain-fetched-folder-3`. It is the same under every Python."""
+"""The wording of `facechain-fetched-folder-3`, which release 0.9.0 writes. Its output must never change.
+
+It is the same under every Python.
+"""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from facechain.consensus.audit.declared_image_kind import claimed_as
-from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS
+from facechain.consensus.audit.model_terms import CELEBA_GENERATORS, CELEBA_TERMS, FROM_PORTRAITS_TERMS
 from facechain.media.dataset import card
 from facechain.media.dataset.croissant import Published
 from facechain.media.dataset.registration_file import FolderRegistration
@@ -19,13 +19,13 @@ from facechain.media.portraits.options import ATTRIBUTES, SAMPLINGS
 from facechain.media.portraits.recipe import PORTRAITS_SHA256
 
 PINNED = Path(__file__).parents[3] / "vectors/cards.json"
-RELEASED = (1, 2)
+RELEASED = (1, 2, 3)
 BATCH, NETWORK, AUTHOR = (bytes([number]) * 32 for number in (1, 2, 3))
 LINK = f"https://faces.example.org/statement/{BATCH.hex()}?network={NETWORK.hex()}"
 
 
-def generator(name, artifact, terms, **more):
-    return {"model": SimpleNamespace(name=name, artifact=artifact, details=()), "terms": terms, **more}
+def generator(name, artifact, terms, details=(), **more):
+    return {"model": SimpleNamespace(name=name, artifact=artifact, details=details), "terms": terms, **more}
 
 
 KINDS = {
@@ -38,6 +38,18 @@ KINDS = {
     "declared": generator("house", bytes(32), None, is_declared=True, notes=("A <note>.",)),
     "submitted": {"model": None, "terms": None, "suffixes": (".avif", ".heic", ".jpg")},
 }
+PRIVATE = (("dp_epsilon", "8"), ("dp_delta", "1e-05"), ("dp_unit", "identity"))
+REPORT = SimpleNamespace(name="report", artifact=bytes(32), details=PRIVATE)
+SINCE_3 = {
+    "from-portraits": generator(
+        "tuned", bytes([5]) * 32, FROM_PORTRAITS_TERMS, details=(("start_sha256", PORTRAITS_SHA256.hex()),)
+    ),
+    "published-model": generator(
+        "our_gan", bytes([4]) * 32, "CC0", details=PRIVATE, model_file="generator.onnx", reports=(REPORT,)
+    ),
+}
+PINNED_KINDS = [*product(RELEASED, KINDS), *product([3], SINCE_3)]
+KINDS |= SINCE_3
 
 
 def texts(version, kind, title, link, author):
@@ -90,8 +102,7 @@ def hashes(version, kind):
     }
 
 
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("version", RELEASED)
+@pytest.mark.parametrize(("version", "kind"), PINNED_KINDS)
 def test_released_wording_gives_the_pinned_files(version, kind):
     assert hashes(version, kind) == json.loads(PINNED.read_text())[str(version)][kind]
 
