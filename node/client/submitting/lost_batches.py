@@ -39,6 +39,8 @@ FINAL_FILE: Final = "final"
 """An empty file in the folder of a batch that a checkpoint covers."""
 NAMED_MAX: Final = 5
 """Most lost batches that `doctor` names."""
+_WHOLE: Final = "-whole"
+"""Follows the slot in the name of a second mark, if the whole part was withdrawn and not only one of its images."""
 _UNREADABLE: Final = (CheckFailedError, OSError, KeyError)
 
 
@@ -85,18 +87,41 @@ async def describe_lost(client: NodeApi, outbox: Outbox) -> tuple[str, str] | No
     final, archived = await _lost_though_final(client, outbox, status.network_id)
     others = (group for group in outbox.groups() if not is_final(group))
     lost = [group for group in published(others, status.network_id) if await is_lost(client, group)]
-    names = []
+    names, withdrawn = list[str](), list[str]()
     for group in (*archived[::-1], *final[::-1], *lost):
         with suppress(*_UNREADABLE):
-            if not any(group.path.glob("*.withdrawn")):
-                names.append(f"{(group.batch_id() or group.path.name)[:16]} from {group.draft().source}")
+            name = (group.batch_id() or group.path.name)[:16]
+            if not _is_wholly_withdrawn(group):
+                names.append(f"{name} from {group.draft().source}")
+                withdrawn += [name] if any(group.path.glob("*.withdrawn")) else []
     if not names:
         return None
     more = f", and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
     return (
         f"the node lacks {len(names):,} of the batches that were submitted from here: {', '.join(names[:NAMED_MAX])}{more}",
-        "to bring them back under their links, run this before you publish anything else: facechain submit --resume",
+        _advice_for_lost(withdrawn, must_resume=len(withdrawn) < len(names) or bool(archived)),
     )
+
+
+def _advice_for_lost(withdrawn: Sequence[str], *, must_resume: bool) -> str:
+    """Say how lost batches come back. `withdrawn` names those of which a part was withdrawn, and which cannot."""
+    steps = []
+    if must_resume:
+        steps.append(
+            "to bring them back under their links, run this before you publish anything else: facechain submit --resume"
+        )
+    if withdrawn:
+        steps.append(
+            f"batch {withdrawn[0]} cannot get its link back, because that could undo a withdrawal. Run "
+            f"`facechain outbox drop {withdrawn[0]}`, submit the images that should stay, and pass on the new link"
+        )
+    return "; ".join(steps)
+
+
+def _is_wholly_withdrawn(group: OutboxBatch) -> bool:
+    """Return whether the user has withdrawn every part of a batch, so that nobody misses it."""
+    parts = range(len((group.receipt() or {})["parts"]))
+    return all((group.path / f"part-{index:04d}{_WHOLE}.withdrawn").exists() for index in parts)
 
 
 def published(groups: Iterable[OutboxBatch], network: bytes) -> Iterator[OutboxBatch]:
@@ -156,13 +181,15 @@ def _signed_sequence(group: OutboxBatch) -> float:
     return math.inf
 
 
-def note_withdrawal(outbox: Outbox, target: bytes) -> None:
+def note_withdrawal(outbox: Outbox, target: bytes, *, is_whole: bool = False) -> None:
     """Mark the batches that have the part or stage `target`. Call this before its withdrawal is sent."""
     for group in with_archived(outbox):
         # A damaged batch cannot be sent either.
         with suppress(CheckFailedError, DecodeError, FileNotFoundError, KeyError):
             if slot := statement_slots(group).get(target.hex()):
                 _mark_withdrawn(group, slot)
+                if is_whole and slot.startswith("part"):
+                    _mark_withdrawn(group, slot + _WHOLE)
 
 
 async def note_stale_withdrawals(

@@ -13,7 +13,8 @@ registers a slice of the images. A "slot" is the name of either within its batch
     outbox/groups/NAME/file-list      the file list, for a folder that is published as it is
     outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
     outbox/groups/NAME/receipt.json   the latest receipt
-    outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal
+    outbox/groups/NAME/SLOT.withdrawn exists if that part, or with `stages` any stage, has a withdrawal;
+                                      SLOT-whole.withdrawn exists too if the whole part was withdrawn
     outbox/groups/NAME/final          exists once a checkpoint covers the batch (see `lost_batches`)
     outbox/archive/                   batches that a producer has deleted (see `outbox_archive`)
     outbox/stages/DIGEST              the id of the statement that already registered this stage

@@ -66,7 +66,7 @@ async def send_retractions(
     """Sign and send withdrawals, and return their statuses once all have `wait` confirmations."""
     sent = []
     for payload in payloads:
-        await in_thread(note_withdrawal, outbox, payload.target)
+        await in_thread(note_withdrawal, outbox, payload.target, is_whole=payload.record is None)
         sent.append(await author.say(client, Kind.RETRACT, payload, wait=0, timeout=timeout_seconds))
     if not wait:
         return sent

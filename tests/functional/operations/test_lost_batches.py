@@ -3,15 +3,20 @@
 import shutil
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.withhold_or_erase_requests import Erasure
+from facechain.node.client.base.api_tokens import ask_node
 from facechain.node.client.base.low_level_client import NodeApi
 from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.submitting.lost_batches import describe_lost
+from facechain.node.client.submitting.outbox import Outbox
 from facechain.node.keys.keystore import Keystore
+from facechain.node.settings.data_dir import DataDir
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.commands import output
 from support.pictures import make_picture
@@ -103,7 +108,13 @@ def test_a_withdrawn_batch_is_not_sent_again(folder, other_branch, data_dir, cap
         (group / "receipt.json").unlink()
     output(capsys, "retract", target, "--reason", "a person", "--key", "sam", "--wait", "1")
     resumed(capsys)  # nothing is refused while the chain has the batch
-    other_branch()
+    layout = DataDir(root=data_dir)
+    diagnosis = ask_node(other_branch().url, layout, partial(describe_lost, outbox=Outbox.of(layout)))
+    if what == "image":  # the link of the other images is dead
+        assert str(folder) in diagnosis[0]
+        assert ("outbox drop" in diagnosis[1], "--resume" in diagnosis[1]) == (True, False)
+    elif what == "batch":
+        assert diagnosis is None
     for command in (["submit", "--resume"], ["submit", "--resume"], submit(folder)):
         assert run(list(command)) != 0
         assert "undo a withdrawal" in " ".join(capsys.readouterr().err.split())
