@@ -19,6 +19,7 @@ from facechain.cli.common.options import (
     api_option,
     data_dir_option,
     examples,
+    is_typed,
     json_option,
     passphrase_file_option,
     path_option,
@@ -33,12 +34,13 @@ from facechain.cli.common.submit_image_batch import (
     target_options,
 )
 from facechain.cli.common.submit_options import replaces_option, title_option, verbose_receipt_option
-from facechain.cli.errors import CommandError, UsageError
+from facechain.cli.errors import CommandError, ExitCode, UsageError
 from facechain.cli.help_pages import USUAL, SectionedCommand
 from facechain.cli.output_formatting.submission import public_folder_rows, receipt_lines
 from facechain.consensus.base.exit_codes import ReportedError
 
 from .resume_submissions import resume_all
+from .upload_copy import upload_files
 
 if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
@@ -63,12 +65,13 @@ if TYPE_CHECKING:
         "Your own data set": ["--publish-folder", "--attach", "--terms"],
         "Privacy": ["--unpublished", "--private", "--encrypt", "--no-objects"],
         "Model": ["--model", "--model-version", "--model-weights"],
-        "Node": ["--api", "--timeout", "--passphrase-file", "--verbose"],
+        "Node": ["--upload-only", "--api", "--timeout", "--passphrase-file", "--verbose"],
     },
     epilog=examples(
         "facechain submit --batch faces/ --title 'Test people' --wait 1",
         "facechain submit --batch outputs/ --key alice --unpublished --model sdxl --model-version 1.0",
         "facechain submit --batch our-faces/ --publish-folder --attach masks --terms 'CC BY 4.0'",
+        "facechain submit --batch dataset.zip --upload-only",
     ),
 )
 @path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
@@ -95,6 +98,12 @@ if TYPE_CHECKING:
     "--resume",
     is_flag=True,
     help="Continue the batches in the outbox that are unfinished or that the node has lost, and send the images that marking clients left there.",
+)
+@click.option(
+    "--upload-only",
+    is_flag=True,
+    help="Give the node the files that it lacks of a batch that is already registered, from a fetched copy or the "
+    "author's folder. This needs no key, and signs nothing.",
 )
 @click.option(
     "--key",
@@ -162,7 +171,8 @@ def submit(
     publish_folder: bool = False,
     attach: tuple[str, ...] = (),
     verbose: bool = False,
-) -> None:
+    upload_only: bool = False,
+) -> ExitCode | None:
     """Register a batch of images on the chain.
 
     Give --batch, and --key if you have several. The key needs the role submitter or producer. The images
@@ -177,6 +187,9 @@ def submit(
     options: DraftOptions = {"private": private or encrypt, "unpublished": unpublished}
     options |= {"upload": not no_objects, "model": model, "title": title, "terms": terms}
     reading = _Reading(skip_damaged=skip_damaged, publish_folder=publish_folder, attach=attach)
+    if upload_only:
+        copy = _check_upload_only(batch, options, resume=resume)
+        return upload_files(copy, target, attach=attach, dry_run=dry_run, as_json=as_json)
     _check_mode(batch, options, reading, resume=resume, dry_run=dry_run, replaces=replaces)
     options["replaces"] = read_predecessor(replaces, target)
     if batch is None:
@@ -186,6 +199,7 @@ def submit(
     else:
         options |= {"encrypt": encrypt, "wait": wait}
         _send(batch, key, target, options, reading, show=partial(_emit, as_json=as_json, verbose=verbose))
+    return None
 
 
 class _Reading(TypedDict):
@@ -224,6 +238,23 @@ def _send(
     )
     if options["wait"] is Wait.FINAL:
         await_final(target, [submitted])
+
+
+def _check_upload_only(batch: Path | None, options: DraftOptions, *, resume: bool) -> Path:
+    """Return the copy to upload. The options that describe a batch may stay, so that the first command can be reused."""
+    if batch is None or resume:
+        raise UsageError(
+            "--upload-only needs --batch with a copy of the files, and cannot be used with --resume"
+        )
+    if options["private"] or options["unpublished"] or not options["upload"]:
+        raise UsageError(
+            "--upload-only makes files public, so it cannot be used with --private, --unpublished, --encrypt or "
+            "--no-objects",
+            advice="to send the files of an encrypted or unpublished batch again, leave out --upload-only",
+        )
+    if typed := [f"--{name}" for name in ("title", "terms", "replaces", "model") if is_typed(name)]:
+        say(f"note: --upload-only signs nothing, so these options have no effect: {', '.join(typed)}")
+    return batch
 
 
 def _check_mode(

@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from .submitting.copy_upload import UploadedBatch, UploadedCopy
     from .submitting.erasure import ErasureReceipt
     from .submitting.planning import BatchPlan
     from .submitting.submitter import ResumedBatch
@@ -153,6 +154,8 @@ __all__ = [
     "Upgrades",
     "UploadResult",
     "UploadState",
+    "UploadedBatch",
+    "UploadedCopy",
     "UsageError",
     "read_key",
     "read_link",
@@ -201,6 +204,7 @@ _MODULES = {
     ".marking.queue": "BacklogFullError",
     ".marking.results": "ImageReceipt MarkedImage",
     ".marking.synchronous": "MarkingClient",
+    ".submitting.copy_upload": "UploadedBatch UploadedCopy",
     ".submitting.erasure": "ErasureReceipt",
     ".submitting.batch_splitting_and_receipts": "SubmissionReceipt",
     ".submitting.planning": "BatchPlan",

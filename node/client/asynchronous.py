@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from .decrypting import DecryptionKey, SavedImages
     from .fetching.results import FetchedBatch
     from .submitting.batch_splitting_and_receipts import SubmissionReceipt
+    from .submitting.copy_upload import UploadedCopy
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
     from .submitting.planning import DraftOptions
@@ -580,6 +581,31 @@ class AsyncNodeClient:
             self.api, self._outbox(), lambda _name: key, delivery, wait=wait, author=key.public
         )
         return [batch async for batch in batches]
+
+    async def upload(
+        self,
+        copy: Path,
+        *,
+        attach: Sequence[str] = (),
+        dry_run: bool = False,
+        on_progress: Progress = lambda _step, _done, _total: None,
+    ) -> UploadedCopy:
+        """Give the node the files that it lacks of a registered batch. This needs its token, and signs nothing.
+
+        `copy` is a fetched folder or zip archive, or the author's own folder. `attach` has the patterns with which
+        that was published; they are needed only if some attached images equal registered ones. If the copy lacks
+        files too, no error is raised, so check the result's `exit_code`.
+
+        Raises:
+            NotFoundError: no batch on the node's chain has these images.
+            RefusedError: their batch does not publish its files.
+        """
+        from .submitting.copy_upload import upload_copy
+
+        client, outbox = self.api.persistent(), self._outbox()
+        return await upload_copy(
+            client, outbox, Path(copy), attach=attach, dry_run=dry_run, on_progress=on_progress
+        )
 
     async def _replaced_id(self, given: BatchLink | Id | None) -> bytes | None:
         from .submitting.predecessor import replaced_id

@@ -62,6 +62,7 @@ class NodeClient(BlockingClient[AsyncNodeClient]):
     submit = blocking(AsyncNodeClient.submit)
     dry_run = blocking(AsyncNodeClient.dry_run)
     resume = blocking(AsyncNodeClient.resume)
+    upload = blocking(AsyncNodeClient.upload)
     wait = blocking(AsyncNodeClient.wait)
     retract = blocking(AsyncNodeClient.retract)
     erase = blocking(AsyncNodeClient.erase)

@@ -132,7 +132,7 @@ class AttachedFiles:
             if was_lost == is_lost or (was_lost is None and not self.path(batch, digest).exists()):
                 return
             if is_lost and not self._listed.has_lost_attachments(batch):
-                text = "labels or attachments of batch %s are lost or damaged; its author can submit it again"
+                text = "labels or attachments of batch %s are lost or damaged; to put them back, run `facechain submit --batch COPY --upload-only`"
                 _log.warning(text, batch.hex())
             self._listed.note_attachments(batch, (digest,), is_lost=is_lost)
             self.changes += 1

@@ -58,7 +58,7 @@ def read_published_folder(
         own = tuple(filter(is_own_name, source.names))
         names = sorted(name for name in source.names if not is_own_name(name))
         _check_paths(path, names)
-        chosen = _matching(path, names, attach)
+        chosen = matching_names(path, names, attach)
         others = [name for name in names if name in chosen or not is_image(source, name)]
         digests = _hash_attachments(source, others, partial(on_progress, "attach"))
         beside = frozenset((*own, *others))
@@ -100,7 +100,7 @@ def _check_paths(path: Path, names: Sequence[str]) -> None:
         )
 
 
-def _matching(path: Path, names: Sequence[str], patterns: Sequence[str]) -> set[str]:
+def matching_names(path: Path, names: Sequence[str], patterns: Sequence[str]) -> set[str]:
     """Return the files that a pattern names, by themselves or through a folder above them, at any depth."""
     found: set[str] = set()
     for pattern in patterns:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.base.low_level_client import NodeApi
 
-_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to submit the batch again"
+_ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to run `facechain submit --batch FOLDER --upload-only`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

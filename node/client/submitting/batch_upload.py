@@ -71,7 +71,9 @@ class BatchUpload:
             await self._send_model()
             return
         if listed is None:
-            await self._send_images_only("the outbox has lost the file list; submit the folder again")
+            await self._send_images_only(
+                "the outbox has lost the file list; submit the folder with --upload-only"
+            )
             self.result = replace(self.result, attachments_failed=True)
             return
         with closing(listed):

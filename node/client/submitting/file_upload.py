@@ -129,6 +129,17 @@ async def send_objects(
     return upload.result()
 
 
+async def send_images(
+    client: NodeApi, files: Iterator[_File], names: dict[bytes, str], on_progress: Progress
+) -> UploadResult:
+    """Upload image files that the node is known to lack. `names` has the name of each by its hash."""
+    upload = _Upload(client, len(names), on_progress)
+    upload.names = names
+    await upload.run(_groups(files), GROUPS_AT_ONCE)
+    await upload.recount(list(names))
+    return UploadResult.from_json(upload.result())
+
+
 def _file_reader(
     draft: Draft,
     records: Records,

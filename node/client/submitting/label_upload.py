@@ -43,12 +43,12 @@ async def send_labels(
         if await _lacks(client, batch):
             if (data := await in_thread(_read, folder, recorded)) is None:
                 reason = f"{PUBLISHED_LABELS_FILE} in {folder} is missing or changed"
-                text = f"not uploaded, because {reason}; restore it and submit the folder again"
+                text = f"not uploaded, because {reason}; restore it and submit the folder with --upload-only"
                 return replace(images, labels=text)
             await _put(client, batch, recorded, data)
     except ClientError as error:
         if (state := state_of(error)) is UploadState.NOT_TAKEN:
-            advice = "submit the folder again to a node that stores images and is newer than release 0.6.0"
+            advice = "submit the folder with --upload-only to a node that stores images and is newer than release 0.6.0"
             return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
         may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
         result = replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)

@@ -1,0 +1,79 @@
+"""Implements `facechain submit --upload-only`, which puts a copy of a registered batch back on a node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from facechain.cli.common.output import emit, facts, say
+from facechain.cli.common.progress import bars
+from facechain.cli.errors import ExitCode
+
+if TYPE_CHECKING:
+    from facechain.cli.common.submit_image_batch import SubmissionTarget
+    from facechain.node.client.base.low_level_client import NodeApi
+    from facechain.node.client.submitting.copy_upload import UploadedBatch, UploadedCopy
+
+
+def upload_files(
+    path: Path, target: SubmissionTarget, *, attach: Sequence[str], dry_run: bool, as_json: bool
+) -> ExitCode:
+    """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
+    from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.submitting.copy_upload import upload_copy
+    from facechain.node.client.submitting.outbox import Outbox
+
+    async def upload(client: NodeApi) -> UploadedCopy:
+        client, outbox = client.persistent_for(target.timeout), Outbox.of(target.data_dir)
+        return await upload_copy(client, outbox, path, attach=attach, dry_run=dry_run, on_progress=progress)
+
+    with bars() as progress:
+        result = ask_node(target.api, target.data_dir, upload)
+    for warning in result.warnings:
+        say(f"warning: {warning}")
+    for other in result.others:
+        if other.lacking or other.refused:
+            say(f"warning: another batch with these images still lacks files on this node: {other.link}")
+        elif other.uploaded:
+            say(
+                f"note: another batch with these images {'would get' if dry_run else 'got'} files too: {other.link}"
+            )
+    lines = [line for batch in result.batches for line in ("", *_lines(batch, path, dry_run=dry_run))]
+    emit(result.to_json() | {"dry_run": dry_run}, as_json=as_json, lines=lines[1:])
+    return result.exit_code
+
+
+def _lines(batch: UploadedBatch, path: Path, *, dry_run: bool) -> Iterator[str]:
+    from facechain.media.files.image_finder import join_names
+    from facechain.media.files.listed_paths import OWN_LIST
+
+    if batch.exit_code is ExitCode.WITHDRAWN:
+        yield "NOT UPLOADED: every file of this batch was erased or withdrawn"
+    elif batch.exit_code is not ExitCode.OK:
+        yield f"INCOMPLETE: the node {'would still lack' if dry_run else 'still lacks'} files of this batch"
+    elif dry_run:
+        yield "DRY RUN: the node would have the whole batch"
+    else:
+        yield "UPLOADED: the node has the whole batch, and nothing was signed"
+    rows: list[tuple[str, object]] = [] if batch.title is None else [("title", batch.title)]
+    rows.append(("to send" if dry_run else "sent", f"{batch.uploaded:,} of {_total(batch):,} files"))
+    rows += [("left out", what) for what in batch.gone]
+    if batch.refused is not None:
+        rows.append(("refused", batch.refused))
+    if batch.lacking:
+        rows.append(("lacking", f"{join_names(batch.lacking)}, which {path} does not have as signed"))
+        if OWN_LIST in batch.lacking:
+            advice = (
+                "upload a fetched copy, or the folder exactly as it was published, with the same --attach"
+            )
+        else:
+            advice = (
+                "upload another copy that has these files; `fetch` gets a model only with --include-model"
+            )
+        rows.append(("next", advice))
+    yield from facts([*rows, ("link", batch.link)])
+
+
+def _total(batch: UploadedBatch) -> int:
+    return batch.uploaded + batch.held + len(batch.lacking)

@@ -1,0 +1,333 @@
+"""Puts the files of a registered batch on a node, from any copy of them: `submit --batch COPY --upload-only`.
+
+The chain already fixes the hash of every file, so this needs the node's token but no key. Nothing is signed, nothing
+is written to the outbox or the copy, and the batch keeps its link.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, Any
+
+from facechain.consensus.audit.batch_versions import version_key
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.attachments import in_requests
+from facechain.media.dataset.file_list import FileList
+from facechain.media.dataset.title import safe_title, title_in
+from facechain.media.files.image_finder import join_names
+from facechain.media.files.listed_paths import OWN_LIST
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import ClientError, ExitCode, NotFoundError, RefusedError
+from facechain.node.client.base.links import batch_link
+from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
+
+from .attachment_upload import CHECKED_BYTES, send_attachments
+from .batch_parts import registered_parts
+from .copied_batches import BatchSearch, CopiedBatch
+from .file_upload import Progress, removed_files, send_images
+from .upload_result import UploadState
+
+if TYPE_CHECKING:
+    from facechain.media.dataset.file_list import ListedFile
+    from facechain.node.client.base.low_level_client import NodeApi
+
+    from .outbox import Outbox
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadedBatch:
+    """What a node has of one batch, after a copy was uploaded to it."""
+
+    batch: bytes
+    link: str
+    title: str | None
+    uploaded: int
+    """The number of files that the node lacked and now has. In a dry run, the number that would be sent."""
+    held: int
+    """The number of files that the node already had."""
+    gone: tuple[str, ...]
+    """What is not uploaded because it was erased or withdrawn."""
+    lacking: tuple[str, ...]
+    """The files that neither the node nor the copy has: by path, or by hash for an image without one."""
+    refused: str | None
+    """Why the node did not take some of the images, if that happened."""
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """`OK` if the node now has every file that the batch still publishes, and that is at least one."""
+        if self.refused is not None:
+            return ExitCode.REFUSED
+        if self.lacking:
+            return ExitCode.NOT_FOUND
+        return ExitCode.OK if self.uploaded or self.held else ExitCode.WITHDRAWN
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the result as `--json` prints it."""
+        return asdict(self) | {"batch": self.batch.hex(), "complete": self.exit_code is ExitCode.OK}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadedCopy:
+    """The result of uploading a copy of one or more batches."""
+
+    batches: tuple[UploadedBatch, ...]
+    """The batches that the folder or archive is a copy of. There is one, unless it holds several side by side."""
+    others: tuple[UploadedBatch, ...]
+    """Further batches whose images it has, such as other versions. They got the files that they share with it."""
+    warnings: tuple[str, ...]
+
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of `facechain submit --upload-only`, on which `others` have no influence."""
+        codes = [batch.exit_code for batch in self.batches if batch.exit_code is not ExitCode.WITHDRAWN]
+        return max(codes, default=ExitCode.WITHDRAWN)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the result as `--json` prints it."""
+        return {
+            "complete": self.exit_code is ExitCode.OK,
+            "batches": [batch.to_json() for batch in self.batches],
+            "others": [batch.to_json() for batch in self.others],
+            "warnings": list(self.warnings),
+        }
+
+
+async def upload_copy(
+    client: NodeApi,
+    outbox: Outbox,
+    path: Path,
+    *,
+    attach: Sequence[str] = (),
+    dry_run: bool = False,
+    on_progress: Progress = lambda *_: None,
+) -> UploadedCopy:
+    """Upload those files of a folder or archive that belong to a published batch, and that the node lacks.
+
+    1. Hash the files, and find the batches that have them.
+    2. Leave out the batches that must not get them.
+    3. Choose the batches that the folder is a copy of.
+    4. Upload the files of those, and of the others whose images are all in the folder.
+
+    Raises:
+        NotFoundError: no batch on the node's chain has these images.
+        RefusedError: their batch does not publish its files.
+        UnreachableError: the transfer failed.
+    """
+    await client.missing_objects([bytes(32)])  # a wrong address or token should not wait for a large folder
+    with ExitStack() as stack:
+        # 1. Find the batches.
+        copy = await in_thread(stack.enter_context, open_copy(path, partial(on_progress, "read")))
+        warnings = [f"these files cannot be read: {join_names(copy.unreadable)}"] if copy.unreadable else []
+        found = await BatchSearch(client, copy, outbox, attach).run()
+        if not found:
+            raise await _no_batch(client, copy)
+        # 2. Leave out what must not get the files.
+        allowed = [batch for batch in _published(found, path) if not _revives_files(batch, found, warnings)]
+        # 3. Choose.
+        own = _covering(allowed, copy)
+        others = [batch for batch in allowed if batch not in own and copy.images.issuperset(batch.images)]
+        # 4. Upload.
+        results = [
+            await _BatchRepair(client, copy, batch, dry_run=dry_run, on_progress=on_progress).run()
+            for batch in (*own, *others)
+        ]
+    return UploadedCopy(
+        batches=tuple(results[: len(own)]), others=tuple(results[len(own) :]), warnings=tuple(warnings)
+    )
+
+
+async def _no_batch(client: NodeApi, copy: HashedCopy) -> NotFoundError:
+    status = await client.status()
+    named = await in_thread(next, copy.registrations(), None)
+    if named is not None and named.network_id != status.network_id:
+        return NotFoundError(
+            f"{copy.path} is from network {named.network_id.hex()}, but the node at {client.api} is on "
+            f"{status.network_id.hex()}",
+            advice="name a node of the copy's network with --api",
+        )
+    advice = (
+        "if the node was restored from an older backup, run `facechain submit --resume` where the batch was "
+        "submitted. For a new or an encrypted batch, leave out --upload-only"
+    )
+    return NotFoundError(
+        f"no batch in the blocks of the node at {client.api} has a file of {copy.path}",
+        advice="the node is still catching up, so try again later" if status.syncing else advice,
+    )
+
+
+def _published(found: Sequence[CopiedBatch], path: Path) -> list[CopiedBatch]:
+    """Return the batches whose files nodes hand out. Raise RefusedError if there are none."""
+    if published := [batch for batch in found if batch.publication is Publication.PUBLISHED]:
+        return published
+    raise RefusedError(
+        f"nothing is uploaded, because the batch of {path} is {found[0].publication.value}, so no node takes its files",
+        advice="to send a node the small copies of an unpublished batch, its author must repeat the first command",
+    )
+
+
+def _revives_files(batch: CopiedBatch, found: Sequence[CopiedBatch], warnings: list[str]) -> bool:
+    """Return whether a stranger's batch lists attachments that an earlier batch has erased or withdrawn, and warn.
+
+    A file list makes its hashes public. Anybody could sign the same list, and wait for the author to upload the files.
+    """
+    if batch.is_named or batch.saved is not None:
+        return False
+    attached = {file.digest for file in (*batch.recorded, *batch.listed)}
+    for earlier in found[: found.index(batch)]:
+        if earlier.author == batch.author or not earlier.gone:
+            continue
+        if attached & earlier.hashes:
+            warnings.append(
+                f"batch {batch.parts[0].hex()} gets no files: it belongs to another key, and has attachments that "
+                f"were erased or withdrawn from batch {earlier.parts[0].hex()}"
+            )
+            return True
+    return False
+
+
+def _covering(batches: Sequence[CopiedBatch], copy: HashedCopy) -> list[CopiedBatch]:
+    """Return the batch that has the most files of the copy, then the one that has the most of the rest, and so on.
+
+    Among equals, the batch that the copy names comes first, and then the one of which the copy lacks the least.
+    """
+    rest, chosen = set(copy.hashes), list[CopiedBatch]()
+
+    def fit(batch: CopiedBatch) -> tuple[int, bool, bool, int]:
+        absent = batch.hashes - batch.texts.keys() - set(copy.hashes)
+        return len(rest & batch.hashes), batch.is_named, not batch.gone, -len(absent)
+
+    while candidates := [batch for batch in batches if batch not in chosen]:
+        best = max(candidates, key=fit)
+        if chosen and rest.isdisjoint(best.hashes):
+            break
+        chosen.append(best)
+        rest -= best.hashes
+    return chosen
+
+
+class _BatchRepair:
+    """Uploads the files that a node lacks of one batch, as far as the copy has them, and counts them."""
+
+    def __init__(
+        self, client: NodeApi, copy: HashedCopy, batch: CopiedBatch, *, dry_run: bool, on_progress: Progress
+    ) -> None:
+        self._client, self._copy, self._batch = client, copy, batch
+        self._dry_run, self._on_progress = dry_run, on_progress
+        self._uploaded = self._held = 0
+        self._gone: list[str] = []
+        self._lacking: list[str] = []
+        self._refused: str | None = None
+
+    async def run(self) -> UploadedBatch:
+        """Upload the batch. The file list goes first, so that no reader gets the images without their paths."""
+        batch, is_list_new = self._batch, False
+        for file in batch.recorded:
+            if (state := batch.gone.get(file.path)) is not None:
+                what = "the file list with its attachments" if file.path == OWN_LIST else file.path
+                self._gone.append(f"{what} ({'withdrawn' if state is UploadState.WITHDRAWN else 'erased'})")
+            elif await self._send_attachments([file]) and file.path == OWN_LIST:
+                is_list_new = True
+        await self._send_images()
+        if OWN_LIST not in batch.gone:
+            await self._send_attachments(batch.listed, can_ask=not (is_list_new and self._dry_run))
+        name = await self._link_id()
+        return UploadedBatch(
+            batch=name,
+            link=str(await batch_link(self._client, name)),
+            title=safe_title(title_in(batch.details) or ""),
+            uploaded=self._uploaded,
+            held=self._held,
+            gone=tuple(self._gone),
+            lacking=tuple(self._lacking),
+            refused=self._refused,
+        )
+
+    async def _link_id(self) -> bytes:
+        """Return the id that the batch's receipt has in its link."""
+        batch = self._batch
+        if len(batch.parts) == 1 or version_key(batch.details):
+            return batch.parts[0]
+        is_oldest = await registered_parts(self._client, batch.group) == batch.parts
+        return batch.group if is_oldest else batch.parts[0]
+
+    async def _send_images(self) -> None:
+        client, copy, hashes = self._client, self._copy, list(dict.fromkeys(self._batch.images))
+        missing = await client.missing_objects(hashes)
+        lost = [digest for digest in hashes if missing is None or digest in missing]
+        removed = await removed_files(client, lost, self._on_progress)
+        if removed:
+            self._gone.append(f"{len(removed):,} of the images (erased or withdrawn)")
+        self._held += len(hashes) - len(lost)
+        names = {
+            digest: copy.name_of(digest) for digest in lost if digest in copy.hashes and digest not in removed
+        }
+        if absent := [digest for digest in lost if digest not in names and digest not in removed]:
+            paths = await in_thread(self._image_paths)
+            self._lacking += (paths.get(digest, f"image {digest.hex()}") for digest in absent)
+        if self._dry_run or not names:
+            self._uploaded += len(names)
+            return
+        result = await send_images(client, self._read_images(names), names, self._on_progress)
+        if (failure := result.failure()) is not None:
+            raise failure
+        self._uploaded += result.sent
+        self._refused = result.skipped
+
+    def _image_paths(self) -> dict[bytes, str]:
+        texts = self._batch.texts
+        lists = (
+            texts[file.digest]
+            for file in self._batch.recorded
+            if file.path == OWN_LIST and file.digest in texts
+        )
+        return {file.digest: file.path for data in lists for file in FileList.of(data) if file.is_image}
+
+    def _read_images(self, names: dict[bytes, str]) -> Iterator[tuple[bytes, bytes]]:
+        for digest, name in names.items():
+            with self._copy.open(digest) as stream:
+                data = stream.read()
+            if sha256(data) != digest:
+                raise ClientError(f"{name} has changed since it was read", advice="run the command again")
+            yield digest, data
+
+    async def _send_attachments(self, files: Sequence[ListedFile], *, can_ask: bool = True) -> int:
+        """Upload those of `files` that the node lacks, and return how many they are.
+
+        A node cannot be asked about attachments while it lacks their list. They then all count as missing.
+        """
+        distinct = list({file.digest: file for file in files if file.size_bytes}.values())
+        offsets: dict[bytes, int | None] = {} if can_ask else {file.digest: 0 for file in distinct}
+        for group in in_requests(distinct if can_ask else (), lambda file: file.size_bytes, CHECKED_BYTES):
+            offsets |= await self._client.missing_attachments(
+                self._batch.parts[0], [file.content for file in group]
+            )
+        self._held += len(distinct) - len(offsets)
+        wanted, withheld = list["ListedFile"](), list[str]()
+        for file in (file for file in distinct if file.digest in offsets):
+            if file.digest in self._copy.hashes or file.digest in self._batch.texts:
+                wanted.append(file)
+            else:
+                (withheld if offsets[file.digest] is None else self._lacking).append(file.path)
+        refused = [] if self._dry_run else await self._send(wanted)
+        if withheld or refused:
+            self._gone.append(f"{join_names([*withheld, *refused])} (images that nodes withhold)")
+        self._uploaded += len(wanted) - len(refused)
+        return len(wanted)
+
+    async def _send(self, files: Sequence[ListedFile]) -> list[str]:
+        hashes, total = {file.path: file.digest for file in files}, sum(file.size_bytes for file in files)
+
+        def open_file(path: str) -> AbstractContextManager[IO[bytes]]:
+            text = self._batch.texts.get(hashes[path])
+            return self._copy.open(hashes[path]) if text is None else io.BytesIO(text)
+
+        def report(done: int) -> None:
+            self._on_progress("attached bytes", done, total)
+
+        return await send_attachments(self._client, self._batch.parts[0], files, open_file, report)
