@@ -7,7 +7,7 @@ run while a node uses it, and name that node's process.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -20,12 +20,14 @@ from facechain.cli.common.options import (
 )
 from facechain.cli.common.output import columns, emit, facts, say
 from facechain.cli.common.progress import bars
-from facechain.cli.errors import UsageError
+from facechain.cli.errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
     from facechain.node.maintenance.backups.backup import Backup
     from facechain.node.maintenance.verify_report import Check, VerifyReport
     from facechain.node.settings.data_dir import DataDir
+
+MISSING_SHOWN_MAX: Final = 30
 
 
 @click.group()
@@ -41,15 +43,21 @@ def db() -> None:
     help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies, signatures and image files, 3 "
     "indexes, the catalogue, undo data and state, and 4 replays all blocks.",
 )
+@click.option(
+    "--require-uploads",
+    is_flag=True,
+    help="Exit with 2 if the node has lost uploads, also if the backup took them from an earlier one.",
+)
 @maintained_data_dir_option
 @json_option
-def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
+def verify(*, level: int, data_dir: DataDir, as_json: bool, require_uploads: bool = False) -> None:
     """Check the store and the image files for damage. The node must be stopped.
 
     If there is damage, the command names the first place and exits with 2. If --data-dir is a backup, the
     command also checks that it was finished, and that none of its files is missing or changed.
 
-    A node's damaged image files are set aside, and its next start fetches good copies.
+    A node's damaged image files are set aside, and its next start fetches good copies. Uploads that are
+    missing are named, but change the exit code only with --require-uploads.
     """
     from facechain.node.maintenance.errors import StoreDamage
     from facechain.node.maintenance.verify import Level, verify_data_dir
@@ -65,6 +73,10 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
             emit({"level": level, "damage": str(damage)}, as_json=True, lines=())
         raise
     emit(_verified(report), as_json=as_json, lines=_verified_lines(report))
+    if report.lost and require_uploads:
+        raise CheckFailedError(report.lost.describe(), advice=report.lost.advice())
+    if report.lost:
+        say(f"warning: {report.lost.describe()}; {report.lost.advice()}")
 
 
 def _verified(report: VerifyReport) -> dict[str, object]:
@@ -76,6 +88,8 @@ def _verified(report: VerifyReport) -> dict[str, object]:
             for item in _in_order(report)
         ],
         "not_checked": report.not_checked,
+        "missing_uploads": list(report.lost.missing if report.lost else ()),
+        "uploads_from_earlier_backup": list(report.lost.taken if report.lost else ()),
         "damage": None,
     }
 
@@ -105,9 +119,14 @@ def _verified_lines(report: VerifyReport) -> list[str]:
         ],
     )
     lines += [f"not checked: {item}" for item in report.not_checked]
+    missing = report.lost.missing if report.lost else ()
+    lines += [f"missing upload: {path}" for path in missing[:MISSING_SHOWN_MAX]]
+    if len(missing) > MISSING_SHOWN_MAX:
+        lines.append(f"{len(missing) - MISSING_SHOWN_MAX:,} more uploads are missing; --json lists all")
+    other = "other " if missing else ""
     return [
         *lines,
-        f"no damage found up to level {int(report.level)}; height {report.height}, tip {report.tip.hex()[:16]}…",
+        f"no {other}damage found up to level {int(report.level)}; height {report.height}, tip {report.tip.hex()[:16]}…",
     ]
 
 
@@ -159,6 +178,9 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool, with_keys: bool = Fal
     settings, the outbox and the record of your checkpoint votes. It contains private keys only with
     --with-keys. The command lists what it copied and what it left out. If it is interrupted, run it again: the
     unfinished backup is recognised and replaced.
+
+    If a backup named `latest` or `previous` lies beside --out, uploads that the node has lost are taken from there,
+    unless they were erased or given up.
     """
     from facechain.node.maintenance.backups.backup import back_up
     from facechain.node.maintenance.unique_reader_pid import take_free_id
@@ -197,11 +219,17 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
     epilog=examples(
         "facechain db restore /backup/today",
         "facechain db restore /backup/today --replace",
+        "facechain db restore /backup/today --uploads-only",
         "facechain db restore /backup/today --abandon-final-blocks",
     )
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
+@click.option(
+    "--uploads-only",
+    is_flag=True,
+    help="Put back only the uploaded files that the node has lost, and keep its chain and all else.",
+)
 @click.option(
     "--allow-damaged", is_flag=True, help="Restore the intact files of an unfinished or damaged backup."
 )
@@ -221,6 +249,7 @@ def restore(
     data_dir: DataDir,
     as_json: bool,
     abandon_final_blocks: bool = False,
+    uploads_only: bool = False,
 ) -> None:
     """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
@@ -238,8 +267,19 @@ def restore(
 
     from facechain.node.client.witnessing.lost_votes import review_restore
     from facechain.node.maintenance.backups.restore import restore as put_back
+    from facechain.node.maintenance.backups.restore import restore_only_uploads
     from facechain.node.maintenance.stored_chain import stored_chain
 
+    if uploads_only:
+        if replace or abandon_final_blocks:
+            raise UsageError(
+                "--uploads-only keeps the chain, but --replace and --abandon-final-blocks change it",
+                advice="give only one of them",
+            )
+        with bars() as progress:
+            done = restore_only_uploads(backup, data_dir, allow_damaged=allow_damaged, progress=progress)
+        _emit_restored(backup, done, as_json=as_json)
+        return
     with bars() as progress:
         done = put_back(
             backup,
@@ -253,7 +293,10 @@ def restore(
         notes = review_restore(
             data_dir, chain, abandon=abandon_final_blocks, has_old_votes=done.has_old_votes
         )
-    done = dataclasses.replace(done, warnings=(*done.warnings, *notes))
+    _emit_restored(backup, dataclasses.replace(done, warnings=(*done.warnings, *notes)), as_json=as_json)
+
+
+def _emit_restored(backup: Path, done: Backup, *, as_json: bool) -> None:
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
     _emit_copy(content, done, others="kept", as_json=as_json)
 

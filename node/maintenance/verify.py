@@ -30,6 +30,7 @@ from facechain.node.store.meta_keys import (
 from facechain.node.store.schema import LEFT_TIP_KEY, PROBE_KEY, SCHEMA_KEY, Table, height_key
 
 from .backups.contents import inspect_backup, is_backup
+from .backups.lost_uploads import LostUploads
 from .errors import MaintenanceRefused, StoreDamage, check_same, damage_at
 from .open_store import ReadOnlyStore, exclusive_access, no_chain_error
 from .progress import Progress, silent
@@ -74,6 +75,8 @@ _CHECKS: Final = (
 def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) -> VerifyReport:
     """Check the store, image files and catalogue of a data directory. If it is a backup, first check that it is whole.
 
+    The report also names the uploads that the node has lost.
+
     Raises BackupDamage, ImageDamage, CatalogueDamage, and the errors of `verify_store`.
     """
     if not is_backup(layout):
@@ -81,6 +84,7 @@ def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) 
         with exclusive_access(layout.store):
             check_images(layout, report, progress)
             check_catalogue(layout, report, progress)
+            _note_lost(report, LostUploads.find(layout))
         return report
     compares_hashes = level >= Level.FILE
     found = inspect_backup(layout.root, hashes=compares_hashes, progress=progress)
@@ -90,7 +94,17 @@ def verify_data_dir(layout: DataDir, level: Level, progress: Progress = silent) 
         what = f"files of the backup: {'size and hash' if compares_hashes else 'size'}"
         report.note(min(level, Level.FILE), what, found.files, found.size_bytes)
     report.not_checked += found.not_checked
+    node = Path(found.origins[0]) if found.origins else None
+    _note_lost(
+        report, LostUploads.find(layout, taken=found.lost_by_node, damaged=found.saved_damaged, node=node)
+    )
     return report
+
+
+def _note_lost(report: VerifyReport, lost: LostUploads) -> None:
+    report.lost = lost
+    if lost.unreadable_list:
+        report.not_checked.append(f"whether uploads are missing, because {lost.unreadable_list}")
 
 
 def verify_store(folder: Path, level: Level, progress: Progress = silent) -> VerifyReport:

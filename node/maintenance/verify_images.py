@@ -67,7 +67,7 @@ def _check_attached(folder: Path, report: VerifyReport, progress: Progress) -> N
         raise ImageDamage(
             f"the chain is intact, but attachments or published labels of these batches are damaged: "
             f"{join_names(damaged)}; "
-            "no peer has them, so restore a backup, or start the node and have their author submit them again"
+            "put them back with `facechain db restore BACKUP --uploads-only`, or start the node, which asks its peers"
         )
     if paths:
         report.note(

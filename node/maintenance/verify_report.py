@@ -8,6 +8,7 @@ from enum import IntEnum
 from facechain.consensus.params import Genesis
 from facechain.node.store.interface import Reader
 
+from .backups.lost_uploads import LostUploads
 from .progress import Progress
 
 
@@ -48,6 +49,8 @@ class VerifyReport:
     base_height: int = 0
     checks: list[Check] = field(default_factory=list)
     not_checked: list[str] = field(default_factory=list)
+    lost: LostUploads | None = None
+    """The uploads that the node has lost, if the check has looked for them. They are no damage to the store."""
 
     def note(self, level: Level, what: str, count: int, size_bytes: int | None = None) -> None:
         """Add a passed check to the report."""

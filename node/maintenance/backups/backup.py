@@ -4,6 +4,8 @@ The backup is itself a data directory, so every `db` command and `node start` wo
 request. The copy is checked for damage, and removed if it has any. It is marked as unfinished before the first
 byte is copied, and as complete after the last is on disk (see `contents`). During the copy, a running node
 cannot reuse freed space in its LMDB database, so the database file may grow.
+
+Uploads that the node has lost are taken from the backups that this one replaces (see `earlier_backups`).
 """
 
 from __future__ import annotations
@@ -32,6 +34,8 @@ from facechain.node.store.lmdb_file_check import DATA_NAME, find_damage
 from facechain.node.store.schema import Table, height_key
 
 from .contents import SAVED_NAMES, SECRET_NAMES, finish_backup, inspect_backup
+from .earlier_backups import EarlierBackups
+from .lost_uploads import LostUploads
 from .named_files import files_named_elsewhere
 from .non_store_files import (
     CONTENTS_NAME,
@@ -164,7 +168,7 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
     """Copy the store and the other files, list them, and mark the backup as complete."""
     with reading():
         genesis = layout.genesis_file.read_bytes() if layout.genesis_file.exists() else None
-        image_store = image_store_of(layout)
+        image_store, has_list = image_store_of(layout), layout.upload_list.exists()
         store = ReadOnlyStore.open(layout.store)
     with store:
         store.copy_to(copy.store)
@@ -183,11 +187,23 @@ def _fill(copy: DataDir, layout: DataDir, reading: Access, progress: Progress, *
     for path in copy.store.iterdir() if with_keys else ():
         with suppress(OSError):  # LMDB's lock file is open to others; `back_up` warns if no mode can be set
             path.chmod(PRIVATE_FILE_MODE)
-    damaged = finish_backup(copy.root, image_store, progress, origin=layout.root, with_keys=with_keys)
-    if not damaged:
-        return done
-    note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"
-    return replace(done, warnings=(f"{note}: {join_names(damaged)}",))
+    with EarlierBackups.beside(copy) as earlier:
+        earlier.take_lost(has_list=has_list)
+        damaged = finish_backup(
+            copy.root,
+            image_store,
+            progress,
+            origin=layout.root,
+            with_keys=with_keys,
+            taken=earlier.taken,
+            replace_damaged=earlier.replace_damaged,
+        )
+    lost = LostUploads.find(copy, taken=earlier.taken, damaged=damaged, node=layout.root)
+    warnings = [f"{lost.describe()}; {lost.advice()}"] if lost else []
+    if damaged:
+        note = f"{len(damaged):,} images were already damaged in {layout.root}, and were copied as they are"
+        warnings.insert(0, f"{note}: {join_names(damaged)}")
+    return replace(done, warnings=tuple(warnings))
 
 
 def check_copy(copy: DataDir) -> Backup:

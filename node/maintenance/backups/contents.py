@@ -1,7 +1,8 @@
 """Writes a backup's list of contents, and checks a backup against it.
 
 The list has one JSON object per line. The first names the format, the S3 bucket that the backup does not
-include, and the data directory. Each of the others has the `path`, `bytes` and `sha256` of one file. The hash of the list itself is
+include, and the data directory. Each of the others has the `path`, `bytes` and `sha256` of one file, and
+`lost_by_node` if that file was taken from an earlier backup. The hash of the list itself is
 in the backup's marker (`store.backup_marker`), which is written last. Paths are relative, and times and
 permissions are not compared, so a backup can be moved or copied.
 
@@ -15,7 +16,7 @@ import errno
 import hashlib
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -80,6 +81,10 @@ class Inspection:
     not_checked: list[str] = field(default_factory=list)
     origins: tuple[str, ...] = ()
     """The paths of the data directory that was backed up, with and without links. Releases up to 0.7.0 recorded none."""
+    lost_by_node: list[str] = field(default_factory=list)
+    """The paths of the uploads that the node had lost, and that were taken from an earlier backup."""
+    saved_damaged: list[str] = field(default_factory=list)
+    """The paths of the images and attached files that were already damaged when they were copied."""
 
     @property
     def is_whole(self) -> bool:
@@ -109,10 +114,15 @@ def finish_backup(
     *,
     origin: Path | None = None,
     with_keys: bool = False,
+    taken: Container[str] = (),
+    replace_damaged: Callable[[str], bool] = lambda _path: False,
 ) -> list[str]:
     """List the files of the backup in `root`, which must be on disk already, and mark it as complete.
 
-    Returns the paths of the images that do not have the hash by which they are named.
+    `taken` has the paths of the files that came from an earlier backup. `replace_damaged` gets the path of each image
+    that lacks the hash by which it is named, and returns whether it has put an intact file there.
+
+    Returns the paths of the images that remain damaged.
     """
     names, damaged = list(_saved_files(root)), []
     with staged(root / CONTENTS_NAME) as temporary:
@@ -123,16 +133,23 @@ def finish_backup(
             )
             print(json.dumps({"format": FORMAT, "image_store": image_store, "data_dirs": places}), file=lines)
             for name in with_progress(names, progress, "list", len(names)):
-                digest = _sha256(root / name)
+                digest, is_taken = _sha256(root / name), name in taken
+                if _is_misnamed(name, digest) and replace_damaged(name):
+                    digest, is_taken = _sha256(root / name), True
                 entry = {"path": name, "bytes": (root / name).stat().st_size, "sha256": digest}
-                print(json.dumps(entry), file=lines)
-                if (image := _IMAGE.fullmatch(name)) and image[1] != digest:
+                print(json.dumps(entry | {"lost_by_node": True} if is_taken else entry), file=lines)
+                if _is_misnamed(name, digest):
                     damaged.append(name)
     marker = BackupMarker(
         state=BackupState.COMPLETE, contents_sha256=_sha256(root / CONTENTS_NAME), with_keys=with_keys
     )
     write_marker(DataDir(root=root).store, marker)
     return damaged
+
+
+def _is_misnamed(path: str, sha256: str) -> bool:
+    image = _IMAGE.fullmatch(path)
+    return image is not None and image[1] != sha256
 
 
 def is_backup(layout: DataDir) -> bool:
@@ -183,6 +200,10 @@ def _compare_with_list(found: Inspection, *, hashes: bool, progress: Progress) -
         image_store, found.origins = heading["image_store"], tuple(heading.get("data_dirs", ()))
         for entry in with_progress(map(json.loads, lines), progress, "files", len(unlisted)):
             unlisted.discard(entry["path"])
+            if entry.get("lost_by_node"):
+                found.lost_by_node.append(entry["path"])
+            if _is_misnamed(entry["path"], entry["sha256"]):
+                found.saved_damaged.append(entry["path"])
             sha256 = entry["sha256"] if hashes else None
             _check_file(found, entry["path"], size_bytes=entry["bytes"], sha256=sha256)
     if unlisted:

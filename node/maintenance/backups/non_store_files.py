@@ -23,6 +23,8 @@ from facechain.media.files.synced import sync_files, sync_tree
 from facechain.media.files.temporary import is_temporary, temporary_folder
 from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
 from facechain.node.image_store.attached_files import has_hash
+from facechain.node.image_store.combined_store import FETCHED
+from facechain.node.image_store.damaged_uploads import DamagedUploads
 from facechain.node.keys.node_key import NODE_KEY_FILE
 from facechain.node.maintenance.errors import MaintenanceRefused
 from facechain.node.mining import recent_peers
@@ -54,10 +56,12 @@ class BackupItem:
     """Whether a running command may move or delete its subfolders, each of which is useless in part."""
 
 
+UPLOADS: Final = BackupItem(name="objects", is_merged=True)
+
 ITEMS: Final = (
     BackupItem(name="hidden", is_merged=True),
     BackupItem(name="uploads.sqlite", is_optional=True),
-    BackupItem(name="objects", is_merged=True),
+    UPLOADS,
     BackupItem(name="references", is_merged=True),
     BackupItem(name="erasures"),
     BackupItem(name="images", is_merged=True),
@@ -99,7 +103,14 @@ OF_THE_VOLUME: Final = frozenset(
 )
 """Folders that a file system keeps at the top of a volume. They are neither copied nor deleted."""
 
-_NOT_LISTED: Final = OF_THE_VOLUME | {"store", "genesis.json", "links", "node.json", CONTENTS_NAME}
+_NOT_LISTED: Final = OF_THE_VOLUME | {
+    "store",
+    "genesis.json",
+    "links",
+    "node.json",
+    "ports.toml",
+    CONTENTS_NAME,
+}
 """Files and folders about which a backup does not warn that it skipped them.
 
 They are copied in a separate step, recreated by the node, or not the node's.
@@ -372,6 +383,22 @@ def _copy_file(item: BackupItem, file: Path, copy: Path, reading: Access, shared
     durability = Durability.CONTENT if item.is_appended else Durability.NONE
     write_file(copy, content, mode=mode, durability=durability, modified_s=time_s)
     return len(content)
+
+
+def copy_upload(file: Path, copy: Path, reading: Access, shared: dict[str, Path]) -> None:
+    """Copy one uploaded file in place of whatever is at `copy`, without syncing it. See `_copy_file` for `shared`."""
+    for folder in reversed(copy.parents[:3]):
+        folder.mkdir(mode=PRIVATE_MODE, exist_ok=True)
+    copy.unlink(missing_ok=True)
+    _copy_file(replace(UPLOADS, is_private=True), file, copy, reading, shared)
+
+
+def restore_uploads(backup: Path, root: Path, *, reading: Access, skip: set[Path]) -> Copied:
+    """Copy the uploads that the data directory `root` lacks or has damaged from a backup, except those in `skip`."""
+    source = backup / UPLOADS.name
+    with reading():
+        others = {*files_in(source / FETCHED), *files_in(DamagedUploads(source).folder)}
+    return _copy(UPLOADS, source, root / UPLOADS.name, reading, skip=skip | others)
 
 
 def _is_attached(file: Path) -> bool:

@@ -34,7 +34,7 @@ from facechain.node.store.lmdb_file_check import DATA_NAME
 from .backup import Backup, check_copy
 from .contents import BackupDamage, Inspection, has_keys, inspect_backup
 from .named_files import move_settings
-from .non_store_files import restore_files
+from .non_store_files import check_links, restore_files, restore_uploads
 
 RESTORING_NAME: Final = "restoring"
 """An empty file in the store's folder, which says that the keys and votes of a new server came from a backup."""
@@ -97,6 +97,33 @@ def restore(
         return done
     warning = f"this node had peers, so it mines only once they have connected again; {OVERRIDE}"
     return dataclasses.replace(done, warnings=(*done.warnings, warning))
+
+
+def restore_only_uploads(
+    backup: Path, layout: DataDir, *, allow_damaged: bool = False, progress: Progress = silent
+) -> Backup:
+    """Put the uploads that a stopped node lacks, or has damaged, back from a backup. Its chain stays as it is.
+
+    Raises MaintenanceRefused (no backup, no store, another network), StoreLocked or BackupDamage.
+    """
+    source, reading = DataDir(root=backup), access_to(backup)
+    require_store(layout.store)
+    with InstanceLock.acquire(layout.store):
+        with reading():
+            found = inspect_backup(backup, progress=progress)
+            if not allow_damaged:
+                found.require_whole()
+                require_store(source.store)
+            skip = {backup / name for name in found.faults}
+            has_genesis = source.genesis_file.exists() and source.genesis_file not in skip
+            genesis = source.genesis_file.read_bytes() if has_genesis else None
+            has_uploads = source.objects.is_dir()
+        _check_network(source, layout, genesis, reading)
+        check_links(layout.root)
+        files = (restore_uploads(backup, layout.root, reading=reading, skip=skip),) if has_uploads else ()
+        sync_folder(layout.root)
+    warnings = () if found.is_whole else (f"only a part was restored, because {found.describe_faults()}",)
+    return dataclasses.replace(check_copy(layout), files=files, warnings=warnings)
 
 
 def _put_back(

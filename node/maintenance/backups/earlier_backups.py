@@ -1,0 +1,106 @@
+"""Completes a new backup with the uploads that the node has lost, from the backups that it is about to replace.
+
+Those are the folders `latest` and `previous` beside the new one, as the nightly timer names them. Finding them by name
+also protects the timers that earlier releases installed. A file is taken only if it has the hash by which it is
+named, so it does not matter whether such a folder is whole, or whose it is.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final, Self
+
+from facechain.media.files.synced import sync_files, sync_tree
+from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.attached_files import has_hash
+from facechain.node.index.erasure_requests import ErasureIndex
+from facechain.node.settings.data_dir import DataDir
+from facechain.node.settings.run_as_data_dir_owner import access_to
+
+from .non_store_files import copy_upload, files_in
+from .uploads import UnreadableListError, Upload, UploadRules, absent_uploads
+
+NAMES: Final = ("latest", "previous")
+
+
+class EarlierBackups:
+    """Takes uploads from earlier backups into the unfinished backup `copy`."""
+
+    def __init__(self, copy: DataDir, rules: UploadRules) -> None:
+        self._copy, self._rules = copy, rules
+        self._sources = [DataDir(root=folder) for folder in _folders_beside(copy.root)]
+        self._shared: dict[str, Path] = {}
+        self.taken: set[str] = set()
+        """The paths of the files that were taken."""
+
+    @classmethod
+    @contextmanager
+    def beside(cls, copy: DataDir) -> Iterator[Self]:
+        """Yield the earlier backups of `copy`, which must have its store and the node's files already."""
+        erasures = ErasureIndex()
+        if copy.erasures.exists():  # it also has the requests of blocks that a restore has removed
+            erasures.keep_in(copy.erasures)
+        with UploadRules.of(copy, erasures) as rules:
+            yield cls(copy, rules)
+
+    def take_lost(self, *, has_list: bool) -> None:
+        """Take the uploads that the copy lacks. `has_list` says whether the node has a list of uploads.
+
+        Deleting that list is how an operator gives images up. Attached files are given up by a marker instead.
+        """
+        if not self._sources:
+            return
+        for upload in {*self._listed_but_absent(has_list=has_list), *self._absent_in(ATTACHED_FOLDER)}:
+            self._take(upload)
+        if self.taken:
+            sync_tree(self._copy.objects)
+
+    def replace_damaged(self, path: str) -> bool:
+        """Replace the copy's damaged file at `path` with an intact one, and return whether there was one."""
+        upload = Upload.at(path)
+        return upload is not None and self._take(upload, syncs=True)
+
+    def _listed_but_absent(self, *, has_list: bool) -> set[Upload]:
+        """Return what the copy lists and lacks. If the node's list is unusable, every earlier upload counts as listed."""
+        if self._copy.upload_list.exists() or not has_list:
+            with suppress(UnreadableListError):
+                return absent_uploads(self._copy)
+        return set(self._absent_in("."))
+
+    def _absent_in(self, folder: str) -> Iterator[Upload]:
+        """Yield the uploads that an earlier backup has in this part of its folder of uploads, and the copy lacks."""
+        for source in self._sources:
+            with access_to(source.root)():
+                paths = [
+                    file.relative_to(source.root).as_posix() for file in files_in(source.objects / folder)
+                ]
+            uploads = filter(None, map(Upload.at, paths))
+            yield from (upload for upload in uploads if not upload.is_in(self._copy))
+
+    def _take(self, upload: Upload, *, syncs: bool = False) -> bool:
+        if not self._sources or not self._rules.is_worth_keeping(upload):
+            return False
+        for source in self._sources:
+            file, reading = source.root / upload.path, access_to(source.root)
+            with reading():
+                is_intact = has_hash(file, upload.digest)
+            if is_intact:
+                copy_upload(file, self._copy.root / upload.path, reading, self._shared)
+                if syncs:
+                    sync_files([self._copy.root / upload.path])
+                self.taken.add(upload.path)
+                return True
+        return False
+
+
+def _folders_beside(out: Path) -> list[Path]:
+    folders = []
+    for folder in (out.absolute().parent / name for name in NAMES):
+        with access_to(folder)(), suppress(OSError):  # it is missing, or belongs to another user
+            os.scandir(folder / "objects").close()
+            if not folder.samefile(out):
+                folders.append(folder)
+    return folders

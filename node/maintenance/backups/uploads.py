@@ -1,0 +1,175 @@
+"""Determines which uploads a data directory or a backup should have, and which of them it lacks.
+
+The node's list of uploads remembers a file after it has vanished. A file is no longer expected once it is erased on
+the chain, or once the operator has given it up in one of the ways that `doctor` names.
+"""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from typing import Final, Self
+
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.attachments import AttachmentKind
+from facechain.media.dataset.given_up import given_up_marker
+from facechain.node.image_store.attached_files import FOLDER as ATTACHED_FOLDER
+from facechain.node.image_store.attachment_status import AttachingBatch
+from facechain.node.image_store.damaged_uploads import DamagedUploads
+from facechain.node.image_store.label_status import parts_of
+from facechain.node.image_store.operator_hidden import HiddenImages
+from facechain.node.image_store.upload_list import Location
+from facechain.node.index.batch_groups import GroupIndex
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.index.erasure_requests import ErasureIndex
+from facechain.node.maintenance.open_store import ReadOnlyStore
+from facechain.node.proofs.file_serving_status import FileStates
+from facechain.node.settings.data_dir import DataDir
+
+_PATH: Final = re.compile(
+    rf"objects/(?:[0-9a-f]{{2}}|{ATTACHED_FOLDER}/(?P<batch>[0-9a-f]{{64}}))/(?P<digest>[0-9a-f]{{64}})"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Upload:
+    """An uploaded image, or a file that is attached to a batch."""
+
+    digest: bytes
+    batch: bytes | None = None
+    """The id of the batch to which the file is attached, or None for an image."""
+
+    @classmethod
+    def at(cls, path: str) -> Self | None:
+        """Return the upload that has this path in a data directory, or None if the path is that of another file."""
+        found = _PATH.fullmatch(path)
+        if found is None:
+            return None
+        batch = None if found["batch"] is None else bytes.fromhex(found["batch"])
+        return cls(digest=bytes.fromhex(found["digest"]), batch=batch)
+
+    @property
+    def path(self) -> str:
+        """The file's path in a data directory."""
+        name = self.digest.hex()
+        folder = name[:2] if self.batch is None else f"{ATTACHED_FOLDER}/{self.batch.hex()}"
+        return f"objects/{folder}/{name}"
+
+    def is_in(self, layout: DataDir) -> bool:
+        """Return whether a data directory has this file. Its content is not checked."""
+        return (layout.root / self.path).is_file()
+
+
+class UnreadableListError(Exception):
+    """The list of uploads is there, but is damaged or of an unknown format."""
+
+
+def absent_uploads(layout: DataDir) -> set[Upload]:
+    """Return the files that `layout` lacks, among those that it lists as uploaded or has set aside as damaged.
+
+    Files in a bucket do not count. Raises UnreadableListError.
+    """
+    aside = DamagedUploads(layout.objects)
+    aside.load()
+    damaged = {Upload(digest=digest) for digest in aside.digests}
+    absent = {upload for upload in _listed(layout) if not upload.is_in(layout)}
+    return absent | {upload for upload in damaged if not upload.is_in(layout)}
+
+
+def _listed(layout: DataDir) -> Iterator[Upload]:
+    path = layout.upload_list.absolute()
+    if not path.exists():
+        return
+    # SQLite would otherwise leave files for its log beside the list, and a backup must not change.
+    mode = "mode=ro" if path.with_name(f"{path.name}-wal").exists() else "immutable=1"
+    try:
+        with closing(sqlite3.connect(f"{path.as_uri()}?{mode}", uri=True)) as listed:
+            for (digest,) in listed.execute(
+                "SELECT digest FROM files WHERE location != ?", (Location.BUCKET,)
+            ):
+                yield Upload(digest=digest)
+            tables = {name for (name,) in listed.execute("SELECT name FROM sqlite_master")}
+            for table in tables & {"labels", "attachments"}:  # release 0.8.0 has only the first
+                for batch, digest in listed.execute(f"SELECT batch, digest FROM {table}"):  # noqa: S608 - a constant
+                    yield Upload(digest=digest, batch=batch)
+    except sqlite3.Error as error:
+        raise UnreadableListError(f"{path} cannot be read ({error})") from error
+
+
+class UploadRules:
+    """Decides from a stored chain and the operator's markers whether the loss of an upload matters."""
+
+    def __init__(self, chain: ChainReader, layout: DataDir) -> None:
+        self._chain = chain
+        self._hidden = HiddenImages(layout.hidden_pictures)
+        self._hidden_batches = self._hidden.statements.ids()
+        self._states, self._groups = FileStates(), GroupIndex()
+        self._batches: dict[bytes, AttachingBatch | None] = {}
+        self._gone: dict[tuple[bytes, AttachmentKind], FileState | None] = {}
+
+    @classmethod
+    @contextmanager
+    def of(cls, layout: DataDir, erasures: ErasureIndex | None = None) -> Iterator[Self]:
+        """Yield the rules of a backup or a stopped node. Without `erasures`, those in its blocks apply."""
+        with ReadOnlyStore.open(layout.store) as store, store.read() as reader:
+            yield cls(ChainReader(reader, erasures=erasures), layout)
+
+    def is_worth_keeping(self, upload: Upload) -> bool:
+        """Return whether a file is neither erased nor given up. A withdrawn one is kept, since it can be reinstated."""
+        if self._is_given_up(upload):
+            return False
+        if upload.batch is not None and self._batch(upload.batch) is None:
+            return False
+        return FileState.ERASED not in self._restrictions(upload)
+
+    def is_missed(self, upload: Upload) -> bool:
+        """Return whether the node would serve a file if it had it."""
+        if not self.is_worth_keeping(upload):
+            return False
+        if upload.batch is None and self._states.state(self._chain, upload.digest) is None:
+            return False
+        return not any(state.is_withheld for state in self._restrictions(upload))
+
+    def _is_given_up(self, upload: Upload) -> bool:
+        if upload.digest in self._hidden:
+            return True
+        if upload.batch is None:
+            return not self._hidden_batches.isdisjoint(
+                self._states.deciding_batches(self._chain, upload.digest)
+            )
+        if upload.batch in self._hidden_batches:
+            return True
+        return given_up_marker(upload.batch) in self._hidden
+
+    def _restrictions(self, upload: Upload) -> set[FileState]:
+        """Return the state of the file as a registered image, and the reason why its batch's attachments are gone."""
+        states = {self._states.state(self._chain, upload.digest)}
+        batch = None if upload.batch is None else self._batch(upload.batch)
+        if batch is not None:
+            kind = batch.kind_of(upload.digest)
+            if (batch.id, kind) not in self._gone:
+                self._gone[batch.id, kind] = batch.why_gone(self._chain, self._states, kind)
+            states.add(self._gone[batch.id, kind])
+        return {state for state in states if state is not None}
+
+    def _batch(self, batch: bytes) -> AttachingBatch | None:
+        if batch not in self._batches:
+            self._batches[batch] = AttachingBatch.read(
+                self._chain, parts_of(self._chain, self._groups, batch)
+            )
+        return self._batches[batch]
+
+
+def missing_uploads(layout: DataDir, damaged: Iterable[str]) -> list[str]:
+    """Return the paths of the uploads that a backup or a stopped node lacks, and would serve.
+
+    `damaged` has the paths of the files that are there, but lack their hash. Raises UnreadableListError.
+    """
+    lacking = absent_uploads(layout).union(filter(None, map(Upload.at, damaged)))
+    if not lacking:
+        return []
+    with UploadRules.of(layout) as rules:
+        return sorted(upload.path for upload in lacking if rules.is_missed(upload))
