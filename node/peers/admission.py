@@ -100,7 +100,10 @@ class PeerAdmission:
 
     def refusal(self, connection: PeerConnection, dialed: Endpoint | None) -> Refusal | None:
         """Return why the allow list, deny list or a ban rejects an authenticated peer, or None if it is admitted."""
-        host, key = connection.remote[0], connection.peer.node_key
+        return self.refusal_of(connection.remote[0], connection.peer.node_key, dialed)
+
+    def refusal_of(self, host: str, key: bytes, dialed: Endpoint | None = None) -> Refusal | None:
+        """Return why the node with this IP address and proven node key is rejected, or None if it is admitted."""
         if not self._is_admitted(host, key):
             return DisconnectReason.BANNED, "this node's allow or deny list excludes this peer"
         ban = self.bans.find(host, key, self._clock_ms())

@@ -24,6 +24,7 @@ from facechain.node.settings.config import NodeConfig
 from facechain.node.store.errors import StoreError
 from facechain.node.store.interface import Store
 from facechain.node.wire.address_groups import canonical_host
+from facechain.node.wire.genesis_exchange import GenesisOffer
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.limits import MAX_BLOCK_RELAY, ConnectionLimits
 from facechain.node.wire.tls import open_identity
@@ -118,6 +119,7 @@ class Peering:
             admits_host=self.door.admits_host,
             make_room=self.hub.make_room,
             limits=self._limits,
+            genesis=GenesisOffer(encoded=self._runner.chain.genesis.encode(), refusal=self.door.refusal_of),
         )
 
     async def run(self, local: LocalNode) -> None:

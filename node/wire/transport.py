@@ -3,6 +3,8 @@
 In both directions, the identity handshake must succeed before the caller gets a `PeerConnection`. A socket is
 closed if its handshake misses the deadline, and an inbound socket counts against a limit from the moment it
 is accepted.
+
+A new node has no genesis yet, and so no network id for that handshake. It asks for the genesis at the path /genesis.
 """
 
 from __future__ import annotations
@@ -14,8 +16,8 @@ import secrets
 import socket
 import ssl
 import weakref
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Final, Self
 
@@ -37,6 +39,15 @@ from .errors import (
     HandshakeTimeout,
     ListenFailed,
     WireError,
+    WrongNetwork,
+)
+from .genesis_exchange import (
+    ANY_NETWORK,
+    GENESIS_PATH,
+    GENESIS_SINCE_VERSION,
+    GenesisAnswer,
+    GenesisOffer,
+    read_genesis_frame,
 )
 from .handshake import Handshake, HandshakeDone, HandshakeResult, LocalNode
 from .handshake_slots import PendingSockets
@@ -53,7 +64,7 @@ from .messages import HandshakeRole
 from .tls import TlsIdentity, client_context, server_context
 
 PATH: Final = "/p2p"
-"""The only URL path that the peer port serves."""
+"""The URL path of peer connections."""
 
 DEFAULT_LIMITS: Final = ConnectionLimits()
 DEFAULT_TIMEOUTS: Final = Timeouts()
@@ -86,27 +97,11 @@ async def connect(
         ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
         HandshakeError: either node refused the other; see the subclasses.
     """
-    session = aiohttp.ClientSession(
-        connector=aiohttp.TCPConnector(ssl=client_context(), force_close=True),
-        cookie_jar=aiohttp.DummyCookieJar(),
-        auto_decompress=False,
-        max_line_size=MAX_HTTP_LINE_BYTES,
-        max_field_size=MAX_HTTP_FIELD_BYTES,
-        timeout=aiohttp.ClientTimeout(total=None),
-        trace_configs=[_refuse_redirects()],
-    )
+    session = _client_session()
     try:
-        websocket = await _upgrade(session, host, port, timeouts)
-        certificate = websocket.get_extra_info("ssl_object").getpeercert(binary_form=True)
+        websocket = await _upgrade(session, host, port, PATH, timeouts)
         remote = websocket.get_extra_info("peername")
-        machine = Handshake(
-            role=HandshakeRole.INITIATOR,
-            local=local,
-            nonce=secrets.token_bytes(NONCE_BYTES),
-            certificate_hash=sha256(certificate),
-        )
-        deadline = asyncio.get_running_loop().time() + timeouts.handshake_seconds
-        peer = await _shake_hands(websocket, machine, deadline, timeouts)
+        peer = await _initiate(websocket, local, timeouts)
     except BaseException:
         await session.close()
         raise
@@ -118,6 +113,71 @@ async def connect(
         timeouts=timeouts,
         release=session.close,
     )
+
+
+async def request_genesis(
+    host: str, port: int, *, local: LocalNode, timeouts: Timeouts = DEFAULT_TIMEOUTS
+) -> GenesisAnswer:
+    """Ask a peer for the genesis of its network. The network id of `local` is ignored.
+
+    A peer that is too old to send its genesis still names its network when it refuses a Hello. That refusal
+    is no offence, so the peer bans nobody for it.
+
+    Raises:
+        ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
+        HandshakeError: the peer refused this node, or did not send a valid genesis in time.
+    """
+    newcomer = replace(local, network_id=ANY_NETWORK)
+    try:
+        async with _dialled(host, port, GENESIS_PATH, timeouts) as websocket:
+            await _initiate(websocket, newcomer, timeouts)
+            genesis = read_genesis_frame(await _receive_within(websocket, timeouts.handshake_seconds))
+            await websocket.close()
+            return GenesisAnswer(network_id=genesis.network_id, genesis=genesis)
+    except ConnectFailed as error:
+        if not isinstance(error.__cause__, aiohttp.WSServerHandshakeError):
+            raise
+    try:
+        async with _dialled(host, port, PATH, timeouts) as websocket:
+            await _initiate(websocket, newcomer, timeouts)
+    except WrongNetwork as refusal:
+        return GenesisAnswer(network_id=refusal.got, genesis=None)
+    raise HandshakeProtocolError("expected the id of the peer's network, got zeros")
+
+
+@contextlib.asynccontextmanager
+async def _dialled(
+    host: str, port: int, path: str, timeouts: Timeouts
+) -> AsyncIterator[aiohttp.ClientWebSocketResponse]:
+    async with _client_session() as session:
+        yield await _upgrade(session, host, port, path, timeouts)
+
+
+def _client_session() -> aiohttp.ClientSession:
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(ssl=client_context(), force_close=True),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        auto_decompress=False,
+        max_line_size=MAX_HTTP_LINE_BYTES,
+        max_field_size=MAX_HTTP_FIELD_BYTES,
+        timeout=aiohttp.ClientTimeout(total=None),
+        trace_configs=[_refuse_redirects()],
+    )
+
+
+async def _initiate(
+    websocket: aiohttp.ClientWebSocketResponse, local: LocalNode, timeouts: Timeouts
+) -> HandshakeResult:
+    """Run the handshake as the node that dialled."""
+    certificate = websocket.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    machine = Handshake(
+        role=HandshakeRole.INITIATOR,
+        local=local,
+        nonce=secrets.token_bytes(NONCE_BYTES),
+        certificate_hash=sha256(certificate),
+    )
+    deadline = asyncio.get_running_loop().time() + timeouts.handshake_seconds
+    return await _shake_hands(websocket, machine, deadline, timeouts)
 
 
 @dataclass(slots=True, eq=False)
@@ -149,11 +209,13 @@ class Listener:
         make_room: Callable[[PeerConnection], bool] = lambda _newcomer: False,
         limits: ConnectionLimits = DEFAULT_LIMITS,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
+        genesis: GenesisOffer | None = None,
     ) -> None:
         """Configure the listener. `on_connection` is called for each authenticated peer.
 
         `admits_host` decides by IP address whether to attempt a handshake at all. `make_room` is called for
         an authenticated peer when all inbound slots are taken, and returns True if it found or freed a slot.
+        `genesis` is what new nodes may ask for.
         """
         self._host = host
         self._port = port
@@ -165,6 +227,7 @@ class Listener:
         self._make_room = make_room
         self._limits = limits
         self._timeouts = timeouts
+        self._genesis = genesis if local.versions[1] >= GENESIS_SINCE_VERSION else None
         self._pending: dict[object, _Pending] = {}
         self._places = PendingSockets(
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
@@ -317,7 +380,9 @@ class Listener:
             autoclose=False,
             timeout=self._timeouts.close_seconds,
         )
-        if pending is None or request.path != PATH or not websocket.can_prepare(request).ok:
+        offer = self._genesis if request.path == GENESIS_PATH else None
+        is_served = request.path == PATH or offer is not None
+        if pending is None or not is_served or not websocket.can_prepare(request).ok:
             response = web.Response(status=404, text=f"this port serves only facechain peers, on {PATH}\n")
             response.force_close()
             return response
@@ -326,6 +391,9 @@ class Listener:
             return web.Response(status=400)
         try:
             await websocket.prepare(request)
+            if offer is not None:
+                await self._send_genesis(websocket, offer, pending, remote[0])
+                return websocket
             connection = await self._authenticate(websocket, pending.deadline, (remote[0], remote[1]))
         except ConnectionError:  # the client has disconnected
             return web.Response(status=400)
@@ -343,16 +411,41 @@ class Listener:
     async def _authenticate(
         self, websocket: web.WebSocketResponse, deadline: float, remote: tuple[str, int]
     ) -> PeerConnection:
-        machine = Handshake(
-            role=HandshakeRole.RESPONDER,
-            local=self._local,
-            nonce=secrets.token_bytes(NONCE_BYTES),
-            certificate_hash=self._identity.certificate_hash,
-        )
-        peer = await _shake_hands(websocket, machine, deadline, self._timeouts)
+        peer = await self._respond(websocket, self._local, deadline)
         return PeerConnection(
             websocket=websocket, peer=peer, remote=remote, limits=self._limits, timeouts=self._timeouts
         )
+
+    async def _respond(
+        self, websocket: web.WebSocketResponse, local: LocalNode, deadline: float
+    ) -> HandshakeResult:
+        """Run the handshake as the node that was dialled."""
+        machine = Handshake(
+            role=HandshakeRole.RESPONDER,
+            local=local,
+            nonce=secrets.token_bytes(NONCE_BYTES),
+            certificate_hash=self._identity.certificate_hash,
+        )
+        return await _shake_hands(websocket, machine, deadline, self._timeouts)
+
+    async def _send_genesis(
+        self, websocket: web.WebSocketResponse, offer: GenesisOffer, pending: _Pending, host: str
+    ) -> None:
+        """Let a new node prove its key, send it the genesis or a refusal, and end the connection.
+
+        The socket keeps its handshake slot and its deadline until the end, so strangers can hold no more
+        memory or time here than with unfinished handshakes.
+        """
+        peer = await self._respond(websocket, replace(self._local, network_id=ANY_NETWORK), pending.deadline)
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(pending.deadline):
+                    await websocket.send_bytes(offer.frame_for(host, peer.node_key))
+                    await websocket.receive()  # the new node closes once it has read the answer
+                    await websocket.close()
+        finally:
+            with contextlib.suppress(OSError):
+                pending.socket.shutdown(socket.SHUT_RDWR)
 
     async def _serve(self, connection: PeerConnection) -> None:
         if len(self._connections) >= self._limits.max_inbound and not self._make_room(connection):
@@ -383,12 +476,12 @@ async def _listen(host: str, port: int) -> socket.socket:
 
 
 async def _upgrade(
-    session: aiohttp.ClientSession, host: str, port: int, timeouts: Timeouts
+    session: aiohttp.ClientSession, host: str, port: int, path: str, timeouts: Timeouts
 ) -> aiohttp.ClientWebSocketResponse:
     try:
         async with asyncio.timeout(timeouts.connect_seconds):
             return await session.ws_connect(
-                URL.build(scheme="wss", host=host, port=port, path=PATH),
+                URL.build(scheme="wss", host=host, port=port, path=path),
                 compress=0,
                 max_msg_size=MAX_WEBSOCKET_BYTES,
                 autoping=False,
@@ -451,16 +544,29 @@ async def _exchange(websocket: WebSocket, machine: Handshake) -> HandshakeResult
             raise HandshakeRefused(
                 DisconnectReason.CONNECTION_LOST, f"the connection broke: {error}"
             ) from error
-        received = await websocket.receive()
-        if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
-            raise HandshakeProtocolError(f"expected a binary message, got {received.type.name}")
-        if received.type is not WSMsgType.BINARY:
-            raise HandshakeRefused(
-                DisconnectReason.CONNECTION_LOST, "the peer closed the connection during the handshake"
-            )
-        for event in machine.receive(received.data):
+        for event in machine.receive(await _receive_frame(websocket)):
             if isinstance(event, HandshakeDone):
                 return event.result
+
+
+async def _receive_within(websocket: WebSocket, seconds: float) -> bytes:
+    try:
+        async with asyncio.timeout(seconds):
+            return await _receive_frame(websocket)
+    except TimeoutError:
+        raise HandshakeTimeout(seconds) from None
+
+
+async def _receive_frame(websocket: WebSocket) -> bytes:
+    """Return the next frame of a connection that is being set up. Raises HandshakeError for anything else."""
+    received = await websocket.receive()
+    if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
+        raise HandshakeProtocolError(f"expected a binary message, got {received.type.name}")
+    if received.type is not WSMsgType.BINARY:
+        raise HandshakeRefused(
+            DisconnectReason.CONNECTION_LOST, "the peer closed the connection during the handshake"
+        )
+    return bytes(received.data)
 
 
 async def _send_final_frames(websocket: WebSocket, frames: list[bytes], timeouts: Timeouts) -> None:

@@ -1,0 +1,66 @@
+"""The frames with which a peer hands the genesis to a new node, from wire version 5 on.
+
+The new node opens a WebSocket at /genesis, and both run the usual handshake with a network id of zeros. That proves
+the new node's key, so the peer can apply its allow list, deny list and bans. The peer then sends one frame, which is
+either the genesis or a Disconnect. `transport` does the I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, cast
+
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.params import Genesis
+
+from .codec import decode, disconnect_frame
+from .errors import HandshakeProtocolError, HandshakeRefused, PeerFault
+from .limits import HASH_BYTES
+from .messages import BY_TYPE, Disconnect
+
+GENESIS_PATH: Final = "/genesis"
+GENESIS_SINCE_VERSION: Final = 5
+ANY_NETWORK: Final = bytes(HASH_BYTES)
+"""The network id in the handshake at /genesis. No network has it, so those signatures are valid on none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GenesisOffer:
+    """The genesis that a node hands out, and the rule that decides who gets it."""
+
+    encoded: bytes
+    """The result of `Genesis.encode`."""
+    refusal: Callable[[str, bytes], tuple[str, str] | None]
+    """Takes a new node's IP address and node key. Returns the code and text of a refusal, or None to admit it."""
+
+    def frame_for(self, host: str, node_key: bytes) -> bytes:
+        """Return the answer to a new node that has proved its key."""
+        refusal = self.refusal(host, node_key)
+        return self.encoded if refusal is None else disconnect_frame(*refusal)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GenesisAnswer:
+    """What a peer says about its network. Nothing shows yet that this is the network that the user wants."""
+
+    network_id: bytes
+    genesis: Genesis | None
+    """None if the peer is too old to send it."""
+
+
+def read_genesis_frame(frame: bytes) -> Genesis:
+    """Decode a peer's answer, and verify the administrators' signatures in it.
+
+    Raises:
+        HandshakeRefused: the peer does not admit this node.
+        HandshakeProtocolError: the frame is no valid genesis.
+    """
+    is_refusal = frame.startswith(bytes((BY_TYPE[Disconnect].number,)))
+    try:
+        answer = decode(frame) if is_refusal else Genesis.decode(frame)
+    except (DecodeError, PeerFault) as error:
+        raise HandshakeProtocolError(f"the peer sent no valid genesis: {error}") from error
+    if isinstance(answer, Disconnect):
+        raise HandshakeRefused(answer.reason, f"the peer refused: {answer.detail}")
+    return cast("Genesis", answer)
