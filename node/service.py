@@ -305,6 +305,7 @@ class Node:
                 faces=self.config.api_faces,
                 tokens=Tokens(self.config.layout.tokens),
                 public_url=self.config.link_address,
+                mirror_urls=self.config.mirror_urls,
                 operator_url=self.config.operator_url or None,
                 downloads_at_once=self.config.downloads_at_once,
                 download_portraits_max=self.config.download_portraits_max,

@@ -72,7 +72,7 @@ def brief_receipt_lines(
     elif receipt.publication is not None and not is_public:
         shown.append(("files", _PUBLISHED_AS[receipt.publication]))
     if receipt.link is not None:
-        shown.append(("link", receipt.link))
+        shown.append(("link", receipt.link_with_mirrors or receipt.link))
     elif receipt.batch is not None:
         shown.append(("batch", receipt.batch.hex()))
     lines = [first, *facts(shown)]
@@ -168,7 +168,7 @@ def _facts(receipt: SubmissionReceipt) -> Iterator[tuple[str, object]]:
     if receipt.link is not None:
         if is_local_link(receipt.link):
             yield "note", _LOCAL_LINK
-        yield "link", receipt.link
+        yield "link", receipt.link_with_mirrors or receipt.link
 
 
 def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
@@ -178,4 +178,8 @@ def _how_to_fetch(receipt: SubmissionReceipt) -> list[str]:
     if not (receipt.upload.sent or receipt.can_regenerate):
         needs.append("its files are uploaded")
     once = f", once {' and '.join(needs)}" if needs else ""
-    return ["", f"To fetch it{once}:", f"  facechain fetch {quote_url(receipt.link)}"]
+    return [
+        "",
+        f"To fetch it{once}:",
+        f"  facechain fetch {quote_url(receipt.link_with_mirrors or receipt.link)}",
+    ]

@@ -242,7 +242,7 @@ def _print_round(finished: Round[SubmissionReceipt], *, as_json: bool, verbose: 
     where = (
         "not submitted"
         if receipt is None or receipt.batch is None
-        else f"block {receipt.parts[-1].height}, {receipt.link or f'batch {receipt.batch.hex()}'}"
+        else f"block {receipt.parts[-1].height}, {receipt.link_with_mirrors or f'batch {receipt.batch.hex()}'}"
     )
     made = f"{finished.images} images in {finished.clusters} clusters, {finished.seconds:.1f} s"
     if finished.device is not None:

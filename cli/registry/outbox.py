@@ -60,7 +60,7 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
         )
     shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
     if content.get("link"):
-        shown["link"] = content["link"]
+        shown["link"] = content.get("link_with_mirrors") or content["link"]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 
 

@@ -29,7 +29,7 @@ def bibtex(*, batch: bytes, title: str, author: str, year: int, version: int, ur
         "title": f"{{{title.translate(_LATEX)}}}",
         "year": str(year),
         "note": f"Data set, version {version}",
-        "url": quote(url, safe=":/?=[]%+", errors="replace"),
+        "url": quote(url, safe=":/?=[]%+#,", errors="replace"),
     }
     body = ",\n".join(f"  {name} = {{{value}}}" for name, value in fields.items())
     return f"@misc{{facechain-{batch.hex()[:_KEY_DIGITS]},\n{body}\n}}"

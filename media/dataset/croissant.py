@@ -62,11 +62,13 @@ class Published:
     time_ms: int
     link: str | None
     version: int = 1
+    cited_link: str | None = None
+    """The link with its mirrors, for the citation on a page. The files of a folder have only the plain one."""
 
     def citation(self, title: str, credit: str | None) -> dict[str, object]:
         """Return the properties that say how to cite the batch. `credit` is what its model's licence asks for."""
         known = self.properties()
-        year, url = int(str(known["datePublished"])[:4]), str(known["url"])
+        year, url = int(str(known["datePublished"])[:4]), self.cited_link or str(known["url"])
         entry = bibtex(
             batch=self.batch, title=title, author=self.author, year=year, version=self.version, url=url
         )

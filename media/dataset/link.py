@@ -1,6 +1,7 @@
 """Writes and reads the link to a batch, which is the address of its page in a node's explorer.
 
 A link has all that is needed to fetch and audit the batch: a node, the batch's id and the network's id.
+It may also name mirrors. They follow a `#`, which browsers do not send and earlier releases ignore.
 
 Source: ``docs/formats.md``, section "Link".
 """
@@ -8,13 +9,17 @@ Source: ``docs/formats.md``, section "Link".
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, unquote, urlsplit
 
 NODE_CHARACTERS_MAX: Final = 300
 """Limit of a node's address in the files of a data set, so that it cannot carry other data."""
+MIRRORS_MAX: Final = 3
+"""Most mirrors in a link, which keeps it short and limits the hosts that it can make a reader ask."""
 
+_MIRRORS: Final = "mirrors="
 _ID: Final = "[0-9a-fA-F]{64}"
 _PAGE: Final = re.compile(f"(?P<prefix>.*)/(?:statement|gallery)/(?P<batch>{_ID})/?")
 _NODE: Final = re.compile(
@@ -26,7 +31,7 @@ _AROUND: Final = " \t\r\n\ufeff\u200b<>()'\".,;"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchLink:
-    """Where a batch is. `str()` gives the address."""
+    """Where a batch is. `str()` gives the address without the mirrors."""
 
     node: str
     """The URL of a node's API."""
@@ -34,15 +39,29 @@ class BatchLink:
     """The id of the batch's group, or of any of its parts. Both mean the whole batch."""
     network: bytes | None
     """The network's id. An address that was copied from a browser may lack it."""
+    mirrors: tuple[str, ...] = ()
+    """The URLs of other nodes that keep the batch, in the order in which a reader tries them."""
 
     def __str__(self) -> str:
         query = "" if self.network is None else f"?network={self.network.hex()}"
         return f"{self.node.rstrip('/')}/statement/{self.batch.hex()}{query}"
 
+    @property
+    def with_mirrors(self) -> str:
+        """The address that people should pass on and cite, because it still works when its node is gone."""
+        others = [mirror for mirror in self.mirrors if mirror != self.node.rstrip("/")]
+        return f"{self}#{_MIRRORS}{','.join(others)}" if others else str(self)
+
 
 def is_public_address(url: str) -> bool:
     """Return whether a node's URL suits links: it has no password, no query, and nothing that a shell would run."""
     return _NODE.fullmatch(url) is not None
+
+
+def usable_mirrors(addresses: Iterable[object]) -> tuple[str, ...]:
+    """Return the first different addresses that suit a link, up to `MIRRORS_MAX`, and ignore all other values."""
+    usable = (item.rstrip("/") for item in addresses if isinstance(item, str) and is_public_address(item))
+    return tuple(dict.fromkeys(usable))[:MIRRORS_MAX]
 
 
 def checked_link(text: str | None, *, batch: bytes, network: bytes) -> str | None:
@@ -71,4 +90,15 @@ def parse_link(text: str) -> BatchLink:
         node=f"{parts.scheme}://{parts.netloc}{page['prefix']}",
         batch=bytes.fromhex(page["batch"]),
         network=bytes.fromhex(networks.pop()) if networks else None,
+        mirrors=_mirrors_in(parts.fragment),
     )
+
+
+def _mirrors_in(fragment: str) -> tuple[str, ...]:
+    """Read the text after a link's `#`, which a mail program may have percent-encoded. Any other anchor names none."""
+    if not fragment.startswith(f"{_MIRRORS}http"):
+        fragment = unquote(fragment)
+    if not fragment.startswith(_MIRRORS):
+        return ()
+    addresses = re.split(",|%2[Cc]", fragment.removeprefix(_MIRRORS))
+    return usable_mirrors(item if is_public_address(item) else unquote(item) for item in addresses)

@@ -58,7 +58,7 @@ def quote_url(url: str) -> str:
     """Quote a URL for a reader whose shell is unknown. What any shell expands in double quotes is percent-encoded."""
     from urllib.parse import quote  # `--help` loads this module
 
-    encoded = quote(url, safe=":/[]%+?=")
+    encoded = quote(url, safe=":/[]%+?=#,")
     return encoded if re.fullmatch(r"[\w.:/-]+", encoded) else f'"{encoded}"'
 
 

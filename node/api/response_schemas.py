@@ -168,13 +168,14 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
             "stale_tip", "missing_files", "mining_waits",
-            "sole_producer", "public_url", "mined_recent_blocks", "recent_peers", "witness",
+            "sole_producer", "public_url", "mirror_urls", "mined_recent_blocks", "recent_peers", "witness",
             network_id=HEX,
             name=TEXT,
             version=TEXT,
             protocol_draft=NUMBER,
             node_key=HEX,
             public_url=maybe(TEXT),
+            mirror_urls={"type": "array", "items": TEXT},
             chainwork=TEXT,
             best_header_height=NUMBER,
             best_known_height=NUMBER,

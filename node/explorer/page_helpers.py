@@ -69,7 +69,7 @@ def link_view(request: web.Request, batch: bytes) -> dict[str, Any]:
     node = link.node.rstrip("/")
     return {
         "node": quote(node, safe=":/[]%+"),
-        "path": str(link).removeprefix(node),
+        "path": link.with_mirrors.removeprefix(node),
         "is_guessed": context_of(request).config.public_url is None,
     }
 

@@ -39,6 +39,7 @@ from .value_types import (
     FLAG,
     KEY,
     KEY_NAME,
+    MIRROR_URLS,
     NETWORK_ID,
     ORIGIN,
     PATH,
@@ -130,6 +131,11 @@ class NodeConfig:
         "",
         PUBLIC_URL,
         "the address of the explorer for others, as behind a proxy, which links to batches have; default: `detector_url`",
+    )
+    mirror_urls: tuple[str, ...] = _setting(
+        (),
+        MIRROR_URLS,
+        "the addresses of up to three nodes that mirror this one; links name them, so that they work when this node is gone",
     )
     operator_url: str = _setting(
         "",

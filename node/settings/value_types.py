@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 from urllib.parse import urlsplit
 
-from facechain.media.dataset.link import is_public_address
+from facechain.media.dataset.link import MIRRORS_MAX, is_public_address
 
 PORT_MAX: Final = 65_535
 PEER_PORT: Final = 7440
@@ -166,16 +166,18 @@ def parsed(
     return SettingType(expected=expected, read=lambda value: parse(_string(value)), fault=fault)
 
 
-def listed(item: SettingType) -> SettingType:
+def listed(item: SettingType, *, most: int | None = None) -> SettingType:
     """Return the setting type for lists of `item`. In an option or variable, commas or whitespace separate them."""
 
     def read(value: object) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
             raise ValueError(value)  # noqa: TRY004 - one exception type means "not of this kind"
+        if most is not None and len(value) > most:
+            raise ValueError(value)
         return tuple(item.read(part) for part in value)
 
     return SettingType(
-        expected=f"a list, each {item.expected}",
+        expected=f"a list{'' if most is None else f' of at most {most} entries'}, each {item.expected}",
         read=read,
         text=_parts,
         write=lambda values: [item.write(value) for value in values],
@@ -308,6 +310,12 @@ def _public_address(text: str) -> str:
     return text.rstrip("/")
 
 
+def _mirror_address(text: str) -> str:
+    if not text:
+        raise ValueError(text)
+    return _public_address(text)
+
+
 def _key_name(text: str) -> str:
     """Return a key's display name in the form that the chain accepts. It may be empty."""
     from facechain.consensus.audit.key_names import with_name  # noqa: PLC0415 - few settings files have a name
@@ -357,6 +365,7 @@ PATTERN: Final = parsed(
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin, _origin_fault)
 URL: Final = parsed("an http or https URL", _web_address)
 PUBLIC_URL: Final = parsed("a URL such as https://node.example.org, without a password", _public_address)
+MIRROR_URLS: Final = listed(parsed(PUBLIC_URL.expected, _mirror_address), most=MIRRORS_MAX)
 KEY_NAME: Final = parsed("a name of at most 64 letters, digits, spaces and any of -.,&'()+/", _key_name)
 URLS: Final = parsed(
     "an http or https URL, or several separated by spaces",

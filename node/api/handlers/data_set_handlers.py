@@ -32,8 +32,13 @@ def public_address(request: web.Request) -> str:
 
 def link_to(request: web.Request, batch: bytes) -> BatchLink:
     """Return the link to a batch at this node."""
-    network = context_of(request).node.chain.network_id
-    return BatchLink(node=public_address(request), batch=batch, network=network)
+    context = context_of(request)
+    return BatchLink(
+        node=public_address(request),
+        batch=batch,
+        network=context.node.chain.network_id,
+        mirrors=context.config.mirror_urls,
+    )
 
 
 def search_words(request: web.Request) -> str:

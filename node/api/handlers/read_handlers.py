@@ -93,6 +93,7 @@ async def get_status(request: web.Request) -> web.Response:
             **live_status(context.node),
             **stored,
             "public_url": context.config.public_url,
+            "mirror_urls": list(context.config.mirror_urls),
             "images": images_view(context.objects),
             "uploads": uploads_view(context.objects),
         }

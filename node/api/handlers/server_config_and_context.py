@@ -82,6 +82,8 @@ class ApiConfig:
     """TCP port to listen on, or 0 to choose a free one."""
     public_url: str | None = None
     """The address at which others reach the server. If None, links have the address at which it was asked."""
+    mirror_urls: tuple[str, ...] = ()
+    """The addresses of the mirrors that links name."""
     operator_url: str | None = None
     """The address that a batch's page shows as the operator's word."""
     downloads_at_once: int = DOWNLOADS_AT_ONCE

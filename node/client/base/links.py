@@ -5,7 +5,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from facechain.media.dataset.link import BatchLink, is_public_address, is_web_address, parse_link
+from facechain.media.dataset.link import (
+    BatchLink,
+    is_public_address,
+    is_web_address,
+    parse_link,
+    usable_mirrors,
+)
 from facechain.media.system.command_lines import join_words
 
 from .errors import NotFoundError, UsageError
@@ -22,7 +28,9 @@ async def batch_link(client: NodeApi, batch_id: bytes) -> BatchLink:
     status = await client.status()
     public = status.content.get("public_url")
     node = public.rstrip("/") if isinstance(public, str) and is_public_address(public) else client.api
-    return BatchLink(node=node, batch=batch_id, network=status.network_id)
+    named = status.content.get("mirror_urls")
+    mirrors = usable_mirrors(named) if isinstance(named, list) else ()
+    return BatchLink(node=node, batch=batch_id, network=status.network_id, mirrors=mirrors)
 
 
 def read_link(text: str) -> BatchLink:

@@ -281,6 +281,8 @@ class SubmissionReceipt:
     """Whether anyone can regenerate the images, so that fetching them needs no files on a node."""
     link: str | None = None
     """The address of the batch's page, which `fetch` and `audit` accept. None while a statement is missing."""
+    link_with_mirrors: str | None = None
+    """The link to pass on and cite. It is `link`, followed by the mirrors in the node's setting `mirror_urls`."""
     terms: str | None = None
     """The images' terms of use. None if the batch states none, or if it `has_earlier_model`."""
     has_earlier_model: bool = False
@@ -361,6 +363,7 @@ class SubmissionReceipt:
             else asdict(self.folder) | {"examples": list(self.folder.examples)},
             "model_file": self.model_file,
             "link": self.link,
+            "link_with_mirrors": self.link_with_mirrors,
             "replaces": None if self.replaces is None else self.replaces.hex(),
             "withdrawn": self.withdrawn,
             "erased": self.erased,

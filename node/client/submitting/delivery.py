@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from facechain.consensus.params import Genesis
     from facechain.consensus.payloads import AnyPayload
     from facechain.consensus.statement import BatchHeader, Statement
+    from facechain.media.dataset.link import BatchLink
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.base.responses import StatementStatus
     from facechain.node.client.batch.batch_reader import BatchFolder
@@ -142,7 +143,7 @@ class BatchDelivery:
         self._warnings: list[str] = []
         self._removed: dict[int, tuple[int, int]] = {}
         """For each part, how many of its images are already withdrawn, and how many erased."""
-        self._link: str | None = None
+        self._link: BatchLink | None = None
         self._author_name: str | None = None
         self.receipt: SubmissionReceipt | None = None
         """The status of each of the batch's statements so far; None until the node has first answered."""
@@ -288,7 +289,7 @@ class BatchDelivery:
             if oldest and oldest != own:
                 self._warnings.append(OLDER_GROUP)
                 batch = own[0]
-            self._link = str(await batch_link(self._client, batch))
+            self._link = await batch_link(self._client, batch)
         if self.draft.title is not None:
             self._author_name = await author_name(self._client, self._registered_by)
 
@@ -399,7 +400,8 @@ class BatchDelivery:
             author_name=self._author_name,
             publication="encrypted" if self.draft.sealed else self.draft.publication.value,
             can_regenerate=self.draft.can_regenerate,
-            link=self._link,
+            link=None if self._link is None else str(self._link),
+            link_with_mirrors=None if self._link is None else self._link.with_mirrors,
             terms=self.draft.terms,
             model_file=None if (model := self.draft.published_model) is None else model.name,
             folder=None if self._upload.listed is None else self._upload.listed.summary,

@@ -1,16 +1,20 @@
 """A stranger fetches and audits a batch by its link, which is trusted for that batch alone."""
 
 import asyncio
+import html
 import json
+import re
 import shlex
 import shutil
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
 from facechain.cli.main import run
+from facechain.cli.output_formatting.submission import receipt_lines
 from facechain.consensus.audit.batch_evidence import BatchEvidence
 from facechain.node.client import AsyncNodeClient, NodeClient, UnreachableError, UsageError, read_link
 from facechain.node.client.base.links import batch_link
@@ -233,6 +237,27 @@ def test_a_node_cannot_complete_a_start_to_any_id(host, ids, error):
 def test_a_link_has_the_nodes_public_address():
     with network(public_url="https://node.example/faces") as host:
         assert str(publish(host)).startswith("https://node.example/faces/statement/")
+
+
+def test_mirrors_are_in_the_receipt_the_page_and_the_citation_but_not_in_a_card(capsys, monkeypatch):
+    with network(mirror_urls=("https://library.example", "https://partner.example/faces")) as host:
+        monkeypatch.setenv("FACECHAIN_API", host.url)
+        with NodeClient(host.url, token=host.token) as node:
+            receipt = node.submit(images(Path("faces"), 2), key=SUBMITTER, wait=1, title="Test people")
+        link = f"{receipt.link}#mirrors=https://library.example,https://partner.example/faces"
+        assert "#" not in receipt.to_json()["link"]
+        assert receipt.to_json()["link_with_mirrors"] == link
+        assert receipt_lines(receipt)[-1].endswith(link)
+        assert receipt_lines(receipt, verbose=True)[-1].endswith(f'"{link}"')
+        assert run(["outbox", "receipt", link]) == 0
+        assert link in capsys.readouterr().out
+        with urlopen(receipt.link) as answer:
+            page = html.unescape(re.sub("</?span[^>]*>", "", answer.read().decode()))
+        assert f'facechain fetch "{link}"' in page
+        assert f"url = {{{link}}}\n" in page
+        fetch(capsys, link)
+        assert run(["audit", link]) == run(["verify", "test-people", "--trust-network", link]) == 0
+    assert not [path for path in Path("test-people").glob("*.*") if b"library.example" in path.read_bytes()]
 
 
 def test_a_title_or_an_address_in_the_wrong_place_leads_to_the_list(host, capsys, monkeypatch):

@@ -1,5 +1,8 @@
 """Links are read as people paste them."""
 
+from dataclasses import replace
+from urllib.parse import quote
+
 import pytest
 
 from facechain.media.dataset.link import BatchLink, is_public_address, parse_link
@@ -39,3 +42,26 @@ def test_a_cut_or_ambiguous_link_is_refused(text):
 def test_a_public_address_has_no_password_and_no_command(url):
     assert is_public_address("http://[::1]:7441/")
     assert not is_public_address(url)
+
+
+MIRRORS = ("https://library.example/faces", "http://[::1]:7441")
+
+
+@pytest.mark.parametrize(
+    "fragment",
+    [
+        f"mirrors={MIRRORS[0]},{MIRRORS[1]}",
+        f"mirrors={MIRRORS[0]}/,https://a:b@c.example,,file:///x,{MIRRORS[0]},{MIRRORS[1]}>.",
+        quote(f"mirrors={MIRRORS[0]},{MIRRORS[1]}", safe=""),
+        "mirrors=" + quote(",".join(MIRRORS), safe=""),
+    ],
+)
+def test_mirrors_follow_the_plain_link_and_unusable_ones_are_ignored(fragment):
+    link = parse_link(f"{LINK}#{fragment}")
+    assert (link.mirrors, str(link)) == (MIRRORS, str(LINK))
+    assert link.with_mirrors == f"{LINK}#mirrors={MIRRORS[0]},{MIRRORS[1]}"
+
+
+def test_a_link_has_at_most_three_mirrors_and_never_its_own_node():
+    assert len(parse_link(f"{LINK}#mirrors=http://a,http://b,http://c,http://d").mirrors) == 3
+    assert replace(LINK, mirrors=(LINK.node,)).with_mirrors == str(LINK)

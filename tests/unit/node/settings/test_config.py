@@ -92,6 +92,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp = "https://tsa.example/stamp"
         detector_url = "https://node.example"
         public_url = "https://faces.example/"
+        mirror_urls = ["https://library.example/faces/"]
         operator_url = "https://lab.example/facechain"
         downloads_at_once = 1
         download_portraits_max = 50
@@ -148,6 +149,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mark_time_stamp="https://tsa.example/stamp",
         detector_url="https://node.example",
         public_url="https://faces.example",
+        mirror_urls=("https://library.example/faces",),
         operator_url="https://lab.example/facechain",
         downloads_at_once=1,
         download_portraits_max=50,
