@@ -111,10 +111,12 @@ class NodeConfig:
     genesis: Path | str | None = _setting(
         None,
         PATH_OR_URL,
-        "the genesis file that defines the network, or the URL of a node that serves it; default: genesis.json in the data directory",
+        "the genesis file that defines the network, or the URL of a node that serves it; default: genesis.json in the data directory, which the first start gets from `peers`",
     )
     network_id: str = _setting(
-        "", NETWORK_ID, "the id that the genesis must have; needed if `genesis` is a URL"
+        "",
+        NETWORK_ID,
+        "the id that the genesis must have; needed if `genesis` is a URL, and to join through `peers` without a terminal",
     )
     listen: Endpoint = _setting(
         Endpoint(host="0.0.0.0", port=PEER_PORT),  # noqa: S104 - a peer is meant to be reached
@@ -356,6 +358,21 @@ def load_config(
         SettingsError: a setting is unknown or invalid, or the file cannot be read. With `runs_commands`, also
             if root would run a command from another user's file.
     """
+    return NodeConfig(
+        **given_settings(
+            overrides=overrides, environment=environment, config_file=config_file, runs_commands=runs_commands
+        )
+    )
+
+
+def given_settings(
+    *,
+    overrides: Mapping[str, object] | None = None,
+    environment: Mapping[str, str] | None = None,
+    config_file: Path | None = None,
+    runs_commands: bool = False,
+) -> dict[str, Any]:
+    """Return the settings that do not come from the defaults, by name. Arguments and errors are those of `load_config`."""
     environment = environment or {}
     explicit = _from_overrides(overrides or {})
     surrounding = _from_environment(environment)
@@ -364,7 +381,7 @@ def load_config(
     is_root_command = runs_commands and real_uid() == 0 and "mark_sign_command" not in top
     if named is not None:
         values = _from_file(named.expanduser().absolute(), is_root_command=is_root_command)
-        return NodeConfig(**{**values, **top})
+        return _with_kept_ports({**values, **top})
     root: Path = top.get("data_dir") or default_data_dir()
     found = DataDir(root=root).config_file
     values = _from_file(found, is_root_command=is_root_command) if found.exists() else {}
@@ -373,7 +390,14 @@ def load_config(
             f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
             "name the file with --config"
         )
-    return NodeConfig(**{**values, **top, "data_dir": root})
+    return _with_kept_ports({**values, **top, "data_dir": root})
+
+
+def _with_kept_ports(values: dict[str, Any]) -> dict[str, Any]:
+    """Add the ports that the node chose at its first start (see `free_ports`), unless `values` name others."""
+    path = DataDir(root=values.get("data_dir") or default_data_dir()).ports_file
+    kept = _from_file(path, is_root_command=False) if os.access(path, os.R_OK) else {}
+    return {name: kept[name] for name in ("listen", "api") if name in kept} | values
 
 
 def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple[Path | None, Path | None]:

@@ -53,6 +53,11 @@ class DataDir:
         return self.root / "config.toml"
 
     @property
+    def ports_file(self) -> Path:
+        """The settings file with the ports that the node chose because its default ports were taken."""
+        return self.root / "ports.toml"
+
+    @property
     def genesis_file(self) -> Path:
         """The genesis file of the network that this data directory belongs to."""
         return self.root / "genesis.json"

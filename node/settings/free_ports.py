@@ -1,0 +1,72 @@
+"""Finds other ports for a second node on one machine, whose default ports the first node has taken.
+
+The choice is made once, at the first start, and is kept in `ports.toml` in the data directory. That file is in the
+format of `config.toml`, and every other source of settings overrides it.
+"""
+
+from __future__ import annotations
+
+import errno
+import random
+import socket
+from collections.abc import Container
+from dataclasses import replace
+from ipaddress import ip_address
+from typing import Final
+
+from facechain.media.files.atomic_write import write_file
+from facechain.node.wire.tls import CERTIFICATE_FILE
+
+from .config import NodeConfig, render_config
+from .value_types import Endpoint
+
+PORTS: Final = range(17_440, 32_768)
+"""The ports to choose from. Systems give higher ones to outgoing connections, which could block a later start."""
+_ATTEMPTS: Final = 100
+_HEADING: Final = "# The default ports were taken at this node's first start, so it chose these.\n"
+
+
+def avoid_taken_ports(config: NodeConfig, named: Container[str]) -> NodeConfig:
+    """Return the settings with a free port in place of each default port that is taken, and keep the new ports.
+
+    `named` has the names of the settings that the user gave, which never change. Nothing changes either if the
+    node has run before, or if it has no peer on this machine, because then the port is probably taken by mistake.
+    """
+    if (config.data_dir / CERTIFICATE_FILE).exists() or config.layout.ports_file.exists():
+        return config
+    if not any(_is_loopback(peer.host) for peer in config.peers):
+        return config
+    chosen = config
+    if "listen" not in named:
+        chosen = replace(chosen, listen=_free(config.listen, other_port=config.api.port))
+    if "api" not in named:
+        chosen = replace(chosen, api=_free(config.api, other_port=chosen.listen.port))
+    if changed := [name for name in ("listen", "api") if getattr(chosen, name) != getattr(config, name)]:
+        write_file(config.layout.ports_file, (_HEADING + render_config(chosen, changed)).encode())
+    return chosen
+
+
+def _free(wanted: Endpoint, *, other_port: int) -> Endpoint:
+    """Return `wanted` unless it is taken, and else a free port on the same host.
+
+    The port is random, so that it is unlikely to be one that a stopped node on this machine has kept.
+    """
+    ports = (wanted.port, *(port for port in random.sample(PORTS, _ATTEMPTS) if port != other_port))
+    candidates = (replace(wanted, port=port) for port in ports)
+    return next((candidate for candidate in candidates if not _is_taken(candidate)), wanted)
+
+
+def _is_taken(address: Endpoint) -> bool:
+    try:
+        socket.create_server((address.host, address.port)).close()
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.lower().rpartition(".")[2] == "localhost"
+    return address.is_loopback or address.is_unspecified
