@@ -29,7 +29,7 @@ from facechain.cli.help_pages import USUAL, SectionedCommand
 if TYPE_CHECKING:
     from facechain.gan.metrics.evaluate import Evaluation
 
-NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2")
+NETWORKS = ("efficientnet-lite0", "inception", "inception-torchvision", "dlib-face", "resnet18", "dinov2")
 
 
 def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
@@ -41,12 +41,18 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     sections={
         USUAL: ["--generator", "--data", "--count", "--network", "--out", "--device"],
         "Measurement": ["--distances", "--holdout-share", "--rounds", "--seed", "--beside"],
-        "Weights": ["--checkpoint", "--inception-weights", "--resnet-weights", "--dinov2-weights"],
+        "Weights": [
+            "--checkpoint",
+            "--inception-weights",
+            "--torchvision-weights",
+            "--resnet-weights",
+            "--dinov2-weights",
+        ],
     },
     epilog=examples(
         "facechain evaluate --data faces.zip --count 5000",
         "facechain evaluate --generator run/ --data faces.zip --count 2000 --network dinov2",
-        "facechain evaluate --data faces.zip --network inception --inception-weights pt_inception.pth",
+        "facechain evaluate --data faces.zip --count 2000 --network inception-torchvision",
     ),
 )
 @_generator_options
@@ -66,12 +72,19 @@ def _generator_options(command: Callable[..., object]) -> Callable[..., object]:
     type=click.Choice(NETWORKS),
     multiple=True,
     default=NETWORKS[:1],
-    help="Feature network; may be repeated. Only 'inception' with the canonical weights gives a FID.",
+    help="Feature network; may be repeated. Both Inception networks give a FID and an Inception score, but "
+    "only 'inception' has the canonical weights.",
 )
 @file_option(
     "--inception-weights",
     exists=True,
     help="Weights of 2015 as torch-fidelity converted them. [default: torch's cache; never downloaded]",
+)
+@file_option(
+    "--torchvision-weights",
+    exists=True,
+    help="A copy of model.safetensors of timm/inception_v3.tv_in1k, for inception-torchvision. [default: downloaded "
+    "from huggingface.co]",
 )
 @evaluation_holdout_option
 @click.option(
@@ -117,6 +130,7 @@ def evaluate(
     out: Path | None,
     device: str,
     as_json: bool,
+    torchvision_weights: Path | None = None,
 ) -> None:
     """Measure the quality of a generator against held-out people.
 
@@ -131,19 +145,25 @@ def evaluate(
     from facechain.gan.faces.training_framing import portrait_views, training_crop, training_digest
     from facechain.gan.metrics import evaluate as evaluation
     from facechain.gan.metrics.extractors import open_network
-    from facechain.gan.metrics.merge_evaluations import join_earlier, read_earlier
+    from facechain.gan.metrics.merge_evaluations import check_out_folder, join_earlier, read_earlier
     from facechain.gan.provenance_records import extend, write_stages
     from facechain.media.dataset.layout import STAGE_FILE
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()
-    files = {"inception_weights": inception_weights, "resnet_weights": resnet_weights}
+    files = {
+        "inception_weights": inception_weights,
+        "resnet_weights": resnet_weights,
+        "dinov2_weights": dinov2_weights,
+    }
     where = open_device(device, bf16=False)
     networks = [
-        open_network(name, **files, dinov2_weights=dinov2_weights, device=where.torch_device)
+        open_network(name, **files, torchvision_weights=torchvision_weights, device=where.torch_device)
         for name in asked
     ]
     loaded, stages = open_any_generator(named_generator(generator, checkpoint) or DEFAULT_GENERATOR)
+    if out is not None:
+        check_out_folder(out, loaded)
     faces = load_faces(data, loaded.width, people=loaded.people)
     if draws_portraits(loaded):
         views = portrait_views(data, faces, training_crop(loaded), training_digest(stages))
@@ -174,6 +194,11 @@ def _lines(result: "Evaluation") -> list[str]:
         against = f" against {measure.right}" if measure.right else ""
         stamp = f"  ({measure.stamp})" if measure.stamp else ""
         lines.append(f"{measure.name:<34} {measure.value:>10.4g}{interval}  {measure.left}{against}{stamp}")
+    if any(measure.name.endswith("_inception_torchvision") for measure in result.measures):
+        lines.append(
+            "fd_inception_torchvision and is_inception_torchvision are the FID and the Inception score with "
+            "torchvision's weights. Published figures usually use TensorFlow's, and differ."
+        )
     if result.judgement is not None:
         matrix = result.judgement
         lines.append(

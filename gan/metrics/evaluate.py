@@ -40,6 +40,19 @@ REPORT_FILE = "evaluation.json"
 ROC_FILE = "evaluation-roc.png"
 HISTOGRAM_FILE = "evaluation-histogram.png"
 SEED_LABEL = b"facechain/evaluation"
+RECORDED_METRICS = (
+    "fid",
+    "fd_",
+    "kid",
+    "kd_",
+    "inception_score",
+    "is_",
+    "precision",
+    "recall",
+    "density",
+    "coverage",
+)
+"""How the names of the metrics begin that an evaluation's provenance record states."""
 NO_DISCRIMINATOR = "no training state beside the generator"
 
 OnProgress = Callable[[str, int, int], None]
@@ -148,7 +161,7 @@ def evaluation_record(
     distances = {
         measure.name: round(measure.value, 4)
         for measure in reversed(evaluation.measures)
-        if measure.name.startswith(("fid", "fd_", "kid", "kd_", "precision", "recall", "density", "coverage"))
+        if measure.name.startswith(RECORDED_METRICS)
     }
     labels = {record.label for record in before}
     return StageRecord(

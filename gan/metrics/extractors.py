@@ -1,13 +1,14 @@
 """The pretrained networks whose features the metrics use. Results of different networks are not comparable.
 
 A Fréchet distance is called FID only if it was measured with the standard Inception-v3 weights. Those weights
-are read from a given path or from torch's cache, and are never downloaded.
+are read from a given path or from torch's cache, and are never downloaded. The same network with torchvision's weights
+is `inception-torchvision`.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -27,8 +28,8 @@ from facechain.gan.model.resnet_weights import open_resnet_weights
 from facechain.gan.model.weights_cache import cached_weights_path
 from facechain.media.system.install_hints import install_hint
 
-from . import dinov2
-from .frechet import GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor
+from . import dinov2, inception_torchvision
+from .frechet import BATCH, GPU_BATCH, INPUT_SIDE, batches_on, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER
 
 EFFICIENTNET = "efficientnet-lite0"
@@ -36,7 +37,8 @@ INCEPTION = "inception"
 DLIB_FACE = "dlib-face"
 RESNET18 = "resnet18"
 DINOV2 = "dinov2"
-NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18, DINOV2)
+INCEPTION_TORCHVISION = "inception-torchvision"
+NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18, DINOV2, INCEPTION_TORCHVISION)
 
 CANONICAL_INCEPTION = "6726825d"
 """First digits of the SHA-256 of the standard Inception-v3 weights file, with which FID is defined.
@@ -44,6 +46,7 @@ CANONICAL_INCEPTION = "6726825d"
 The file is torch-fidelity's conversion of the 2015 TensorFlow weights.
 """
 INCEPTION_FILE = "weights-inception-2015-12-05-6726825d.pth"
+INCEPTION_URL = f"https://github.com/toshas/torch-fidelity/releases/download/v0.2.0/{INCEPTION_FILE}"
 INCEPTION_RESIZER = "tensorflow1-bilinear-299"
 INCEPTION_BATCH = 32
 DLIB_SIDE = face_embedding.SIDE
@@ -89,6 +92,7 @@ def open_network(
     resnet_weights: Path | None = None,
     dinov2_weights: Path | None = None,
     device: torch.device = CPU,
+    torchvision_weights: Path | None = None,
 ) -> FeatureNetwork:
     """Load the pretrained feature network `name`, which must be one of `NAMES`, onto `device`.
 
@@ -99,6 +103,8 @@ def open_network(
         return EfficientNetLite0(device)
     if name == INCEPTION:
         return InceptionV3(inception_weights or _cached_inception(), device)
+    if name == INCEPTION_TORCHVISION:
+        return TorchvisionInceptionV3(torchvision_weights, device)
     if name == DLIB_FACE:
         return DlibFace(device)
     if name == RESNET18:
@@ -141,17 +147,31 @@ class InceptionV3:
         self.name = "inception" if self.canonical else f"inception_{self.weights_sha256[:8]}"
         self._module, self._device = _load_inception(weights).to(device), device
 
-    @torch.inference_mode()
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Return the pooled features (N, 2048) and logits (N, 1008)."""
-        pooled, logits = [], []
-        for batch in batches_on(self._device, images, cpu_batch=INCEPTION_BATCH):
-            with full_precision(self._device):
-                outputs = self._module(batch.contiguous())
-            pooled.append(outputs[0].cpu().double().numpy())
-            logits.append(outputs[1].cpu().double().numpy())
-            on_images(len(batch))
-        return Features(pooled=np.concatenate(pooled), logits=np.concatenate(logits))
+        batches = batches_on(self._device, images, cpu_batch=INCEPTION_BATCH)
+        return _with_logits(lambda batch: self._module(batch.contiguous()), batches, self._device, on_images)
+
+
+class TorchvisionInceptionV3:
+    """Inception-v3 with torchvision's weights, which outputs 2048 features and 1000 class logits.
+
+    Raises:
+        ProducerError: see `open_inception`.
+    """
+
+    name = "inception_torchvision"
+    canonical = False
+    resizer = inception_torchvision.RESIZER
+
+    def __init__(self, weights: Path | None, device: torch.device = CPU) -> None:
+        self._network, self._device = inception_torchvision.open_inception(weights, device), device
+        self.weights_sha256 = inception_torchvision.WEIGHTS.sha256
+
+    def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
+        """Return the pooled features (N, 2048) and logits (N, 1000)."""
+        batches = batches_on(self._device, images, cpu_batch=BATCH)
+        return _with_logits(self._network, batches, self._device, on_images)
 
 
 class DlibFace:
@@ -231,6 +251,24 @@ class Dinov2Small:
 
 
 @torch.inference_mode()
+def _with_logits(
+    network: Callable[[torch.Tensor], Sequence[torch.Tensor]],
+    batches: Iterable[torch.Tensor],
+    device: torch.device,
+    on_images: OnImages,
+) -> Features:
+    """Return the features and the logits, which `network` computes in that order."""
+    pooled, logits = [], []
+    for batch in batches:
+        with full_precision(device):
+            outputs = network(batch)
+        pooled.append(outputs[0].cpu().double().numpy())
+        logits.append(outputs[1].cpu().double().numpy())
+        on_images(len(batch))
+    return Features(pooled=np.concatenate(pooled), logits=np.concatenate(logits))
+
+
+@torch.inference_mode()
 def _enlarged_features(
     network: Callable[[torch.Tensor], torch.Tensor],
     images: Pixels,
@@ -257,8 +295,8 @@ def _cached_inception() -> Path:
     if not path.exists():
         raise ConfigError(
             f"the canonical Inception weights are not at {path}, and facechain does not download them",
-            hint=f"pass --inception-weights PATH, or use --network {EFFICIENTNET}, whose distance is "
-            "reported under its own name",
+            hint=f"download {INCEPTION_URL} and pass it with --inception-weights PATH, or use --network "
+            f"{INCEPTION_TORCHVISION}, whose figures are reported under their own names",
         )
     return path
 

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from facechain.gan.errors import ReportError
+from facechain.gan.faces.generation import AnyGenerator
+from facechain.gan.faces.load_generator import SAFETENSORS_FILE, file_digest, find_generator
 from facechain.gan.json_files import read_document
 
 from .discriminator import DiscriminatorMetrics
@@ -46,6 +48,15 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         ).with_values(expected="what evaluate --out wrote", got=repr(error)) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
+
+
+def check_out_folder(folder: Path, loaded: AnyGenerator) -> None:
+    """Raise `ReportError` if an evaluation of `loaded` in `folder` would replace the records of another generator."""
+    if (folder / SAFETENSORS_FILE).is_file() and file_digest(find_generator(folder)) != loaded.digest:
+        raise ReportError(
+            f"{folder} has another generator than {loaded.path}, whose records the evaluation would replace",
+            hint="choose another --out",
+        )
 
 
 def read_earlier(folder: Path) -> dict[str, Any]:

@@ -7,10 +7,11 @@ import torch
 from PIL import Image
 from safetensors.torch import load_file
 from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
-from torchvision.models import ResNet18_Weights, resnet18
+from torchvision.models import Inception_V3_Weights, ResNet18_Weights, inception_v3, resnet18
 from torchvision.transforms import InterpolationMode
 
 from facechain.gan.errors import CheckpointError, ConfigError
+from facechain.gan.metrics import inception_torchvision
 from facechain.gan.metrics.extractors import INCEPTION_FILE, DlibFace, InceptionV3, open_network
 from facechain.gan.model import face_embedding
 from support.faces import made_faces
@@ -51,7 +52,9 @@ def test_canonical_weights_are_taken_from_the_cache_and_never_downloaded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    with pytest.raises(ConfigError, match="does not download them"):
+    with pytest.raises(
+        ConfigError, match=f"does not download them.*https://.*{INCEPTION_FILE}.*inception-torchvision"
+    ):
         open_network("inception")
     cached = tmp_path / "hub/checkpoints" / INCEPTION_FILE
     cached.parent.mkdir(parents=True)
@@ -101,6 +104,31 @@ def test_resnet_gives_the_features_that_its_classes_are_read_from(resnet_file: P
     expected = whole(torch.stack([prepare(Image.fromarray(image)) for image in IMAGES]))
     found = open_network("resnet18", resnet_weights=resnet_file).features(IMAGES).pooled
     torch.testing.assert_close(whole.fc(torch.from_numpy(found).float()), expected, atol=1e-3, rtol=1e-3)
+
+
+@pytest.mark.slow
+def test_inception_torchvision_gives_the_classes_that_torchvision_computes() -> None:
+    try:
+        weights = inception_torchvision.WEIGHTS.download()
+    except CheckpointError as error:
+        pytest.skip(str(error))
+    whole = inception_v3(aux_logits=False, transform_input=True, init_weights=False).eval()
+    whole.requires_grad_(False).load_state_dict(load_file(weights))
+    prepare = Inception_V3_Weights.DEFAULT.transforms(resize_size=299)
+    expected = whole(prepare(torch.from_numpy(IMAGES).permute(0, 3, 1, 2) / 255))
+    network = open_network("inception-torchvision")
+    found = network.features(IMAGES)
+    torch.testing.assert_close(torch.from_numpy(found.logits).float(), expected, atol=1e-2, rtol=1e-2)
+    torch.testing.assert_close(
+        whole.fc(torch.from_numpy(found.pooled).float()), expected, atol=1e-2, rtol=1e-2
+    )
+    assert (network.name, network.canonical) == ("inception_torchvision", False)
+
+
+def test_other_weights_are_not_taken_for_torchvisions(tmp_path: Path) -> None:
+    (tmp_path / "other.safetensors").write_bytes(b"other")
+    with pytest.raises(CheckpointError, match=r"its SHA-256 is .*--torchvision-weights"):
+        open_network("inception-torchvision", torchvision_weights=tmp_path / "other.safetensors")
 
 
 def test_an_unknown_network_is_refused() -> None:
