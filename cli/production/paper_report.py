@@ -11,11 +11,13 @@ import click
 
 from facechain.cli.common.generator_options import load_faces, show
 from facechain.cli.common.options import examples, file_option, folder_option, json_option, path_option
+from facechain.cli.errors import UsageError
 
 if TYPE_CHECKING:
     from facechain.gan.data.datasets import Pixels
     from facechain.gan.report.mining_benchmark import MinedBlocks
 
+DEFAULT_OUT = Path("report.html")
 DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
 """The largest value of `--mining-blocks`, the number of blocks mined as a benchmark: about five minutes on one core."""
@@ -27,12 +29,13 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 @click.command(
     epilog=examples(
         "facechain report run/ --out report.html",
+        "facechain report celeba-32",
         "facechain report run/ --evaluation measured/ --batch batch/ --receipt receipt.json --out report.html",
         "facechain report run/ --faces faces.zip --ablation ablation/ --mining-blocks 256 --out report.html",
     )
 )
-@click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@file_option("--out", required=True, help="HTML file to write.")
+@click.argument("run", type=click.Path(path_type=Path, file_okay=False))
+@file_option("--out", help="HTML file to write. [default: report.html, unless that exists]")
 @folder_option(
     "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"
 )
@@ -66,7 +69,7 @@ SEARCHER = "facechain.node.mining.hashlib_nonce_search on one core"
 def report(
     *,
     run: Path,
-    out: Path,
+    out: Path | None,
     evaluation: Path | None,
     batch: Path | None,
     receipt: Path | None,
@@ -78,13 +81,17 @@ def report(
 ) -> None:
     """Write a page with the paper's tables and figures for a run.
 
-    The result is one self-contained HTML file. For anything that was not measured, it names the command that
-    measures it.
+    RUN is a run folder, or celeba-32 for the built-in generator. The result is one self-contained HTML file. For
+    anything that was not measured, it names the command that measures it.
     """
-    from facechain.gan.report.collect import Sources, gather
+    from facechain.gan.report.collect import Sources, find_run, gather
     from facechain.gan.report.page import render
     from facechain.media.files.atomic_write import write_atomically
 
+    run = find_run(run)
+    if out is None and DEFAULT_OUT.exists():
+        raise UsageError(f"{DEFAULT_OUT} exists already", advice="name the file to write with --out")
+    out = out or DEFAULT_OUT
     sources = Sources(
         run=run,
         evaluation=evaluation,

@@ -8,17 +8,30 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.errors import ReportError
 from facechain.gan.expression.distribution import Distribution
 from facechain.gan.faces.contact_sheets import sample_grid
+from facechain.gan.faces.generation import Renderer
+from facechain.gan.faces.load_generator import ASSETS, open_generator
 from facechain.gan.json_files import PNG_BYTES_MAX, read_bounded, read_document
 from facechain.gan.metrics.evaluate import HISTOGRAM_FILE as PIXELS_FILE
 from facechain.gan.metrics.evaluate import REPORT_FILE, ROC_FILE
 from facechain.gan.model.checkpoints import GENERATOR_FILE
 from facechain.gan.provenance_records import StageRecord, read_stages
-from facechain.gan.training.train_generator import CONFIG_FILE, DATASET_FILE, LOSSES_FILE, SAMPLES, read_stats
+from facechain.gan.training.train_generator import (
+    CONFIG_FILE,
+    DATASET_FILE,
+    LOSSES_FILE,
+    SAMPLE_COLUMNS,
+    SAMPLE_SEED,
+    SAMPLES,
+    read_stats,
+)
+from facechain.media.built_in_generators import CELEBA_32
 from facechain.media.dataset.batch_file import read_batch_file
 from facechain.media.dataset.layout import (
     BATCH_FILE,
@@ -40,11 +53,13 @@ from .batch_sections import (
 from .clustering_time import ClusteringTime, time_clustering
 from .mining_benchmark import MinedBlocks
 from .same_generator_checks import check_batch, check_evaluation, check_receipt, generator_hash, identity
+from .tables import measures_of
 
 ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
 """Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
+SAMPLES_CAPTION = "64 faces of the averaged generator, not hand-picked"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +78,11 @@ class Sources:
     """Real faces (N, H, W, 3) that were left out of training. None unless the user asked to show real faces."""
     mined: MinedBlocks | None = None
     watts: float = 100.0
+
+    @property
+    def is_built_in(self) -> bool:
+        """Whether `run` is the package's folder of `celeba-32`, which has its records but not its training run."""
+        return self.run.resolve() == ASSETS.resolve()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -154,7 +174,7 @@ def gather(sources: Sources) -> ReportData:
     anchored, parts = _receipt(sources.receipt, batch, made)
     stats = read_stats(run)
     return ReportData(
-        run=run.resolve().name,
+        run=CELEBA_32.name if sources.is_built_in else run.resolve().name,
         config=read_document(run / CONFIG_FILE),
         dataset=read_document(run / DATASET_FILE),
         cost=_cost(stats, sources.watts),
@@ -169,27 +189,48 @@ def gather(sources: Sources) -> ReportData:
         parts=parts,
         trail=provenance_rows(batch, parts, stages, anchored) if batch is not None else (),
         pictures=_pictures(sources, folder, parts),
-        missing=tuple(_missing(document, batch_json, stages, anchored, stats)),
+        missing=tuple(_missing(sources, document, batch_json, stages, anchored, has_stats=bool(stats))),
+    )
+
+
+def find_run(name: Path) -> Path:
+    """Return the folder that a report is about: a run folder, or else the package's folder for `celeba-32`.
+
+    Raises:
+        ReportError: there is no such folder.
+    """
+    if name.is_dir():
+        return name
+    if str(name) == CELEBA_32.name:
+        return ASSETS
+    raise ReportError(
+        f"there is no run folder {name}", hint=f"name the --out of `facechain train`, or {CELEBA_32.name}"
     )
 
 
 def _missing(
+    sources: Sources,
     document: Mapping[str, Any] | None,
     batch: Mapping[str, Any] | None,
     stages: Sequence[StageRecord],
     anchored: Mapping[str, object],
-    stats: Sequence[object],
+    *,
+    has_stats: bool,
 ) -> list[str]:
     private = any(record.stage_type is StageType.PRIVACY for record in stages)
+    generator = f"--generator {CELEBA_32.name if sources.is_built_in else 'RUN'}"
+    has_inception = any(item["name"].startswith(("fid", "fd_inception")) for item in measures_of(document))
+    inception = f"facechain evaluate {generator} --data FACES --network inception-torchvision --out DIR"
     lines = (
-        (document, "the evaluation: facechain evaluate --checkpoint RUN --data FACES --out DIR"),
-        (batch, "a batch with its clusters: facechain produce --checkpoint RUN --out BATCH --key NAME"),
+        (document, f"the evaluation: facechain evaluate {generator} --data FACES --out DIR"),
+        (has_inception or not sources.is_built_in, f"the FID and the Inception score: {inception}"),
+        (batch, f"a batch with its clusters: facechain produce {generator} --out BATCH --key NAME"),
         (private, "the privacy stage: facechain privacy-report RUN --data FACES"),
         (
             anchored,
             "the ledger's receipt: facechain submit --batch BATCH --wait 1 --json > FILE, then --receipt FILE",
         ),
-        (stats, "statistics of the training: the generator came without its run"),
+        (has_stats, "statistics of the training: the generator came without its run"),
     )
     return [line for there, line in lines if not there]
 
@@ -291,7 +332,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
     samples = sorted((run / SAMPLES).glob("*.png"))
     wanted = {
         "first": (samples[0] if samples else None, "the same 64 latents after the first checkpoint"),
-        "samples": (samples[-1] if samples else None, "64 faces of the averaged generator, not hand-picked"),
+        "samples": (samples[-1] if samples else None, SAMPLES_CAPTION),
         "losses": (run / LOSSES_FILE, "losses and scores over images seen"),
         "roc": (evaluation / ROC_FILE, "the discriminator on held-out people and fresh fakes"),
         "levels": (evaluation / PIXELS_FILE, "levels of each colour in generated faces and held-out people"),
@@ -312,8 +353,12 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[SubmittedPart]
 
 
 def _drawn(sources: Sources, parts: Sequence[SubmittedPart]) -> dict[str, ReportImage]:
-    """Draw the report's images that are not read from files: the grid of real faces and the batch's contact sheet."""
+    """Draw the report's images that are not read from files: grids of faces and the batch's contact sheet."""
     drawn = {}
+    if sources.is_built_in:  # the package has no samples
+        renderer = Renderer(open_generator(None)[0], seed=SAMPLE_SEED, device="cpu")
+        faces = np.stack([pixels for _, pixels in renderer.render(range(SAMPLE_COLUMNS**2))])
+        drawn["samples"] = _embedded(sample_grid(faces, columns=SAMPLE_COLUMNS), SAMPLES_CAPTION)
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
         caption = "photographs of people that training never saw: the data set's terms apply to this page"

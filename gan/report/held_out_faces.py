@@ -7,11 +7,14 @@ from pathlib import Path
 
 import numpy as np
 
+from facechain.consensus.enums_and_permissions import StageType
 from facechain.gan.data.datasets import FaceSet, Pixels, split_by_identity
 from facechain.gan.errors import ReportError
 from facechain.gan.json_files import read_document
 from facechain.gan.model.checkpoints import GENERATOR_FILE, load_generator
+from facechain.gan.provenance_records import read_stages
 from facechain.gan.training.train_generator import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
+from facechain.media.dataset.layout import STAGE_FILE
 
 
 def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:
@@ -26,7 +29,7 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
     """
     config = load_generator(run / GENERATOR_FILE).config
     faces = open_faces(config.generator.resolution).named_by(config.people)
-    known = read_document(run / DATASET_FILE) or {}
+    known = read_document(run / DATASET_FILE) or _recorded_data(run)
     if known.get("digest", faces.digest) != faces.digest:
         raise ReportError(f"the run {run} was trained on other data than {faces.source}").with_values(
             expected=str(known["digest"]), got=faces.digest
@@ -39,3 +42,12 @@ def pick_held_out_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixe
         ).with_values(expected="a hold-out share with people in it", got=str(share))
     _, first = np.unique(np.asarray(held_out.identities), return_index=True)
     return held_out.images[np.sort(first)]
+
+
+def _recorded_data(run: Path) -> dict[str, str]:
+    """Return what the records of a generator without its run say about its data, unless they hide the digest."""
+    for record in read_stages(run / STAGE_FILE):
+        details = dict(record.details)
+        if record.stage_type is StageType.DATASET and "artifact" not in details:
+            return {**details, "digest": record.artifact.hex()}
+    return {}

@@ -124,6 +124,23 @@ def test_what_was_not_measured_is_named_with_its_command(everything: dict[str, P
     assert "not anchored" in page.text
 
 
+@pytest.mark.slow
+def test_the_built_in_generator_is_reported_with_what_the_package_has(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    result = invoke("celeba-32", "--mining-blocks", 0, "--json")
+    missing = " ".join(json.loads(result.stdout)["missing"])
+    assert "produce --generator celeba-32" in missing
+    assert "statistics of the training" in missing
+    page = Page((tmp_path / "report.html").read_text())
+    assert "facechain report: celeba-32" in page.text
+    assert "fd_efficientnet_lite0" in page.text
+    assert len(page.fetched) == 1
+    assert "exists already" in str(invoke("celeba-32").exception)
+    assert "no run folder portraits" in str(invoke("portraits").exception)
+    other = write_zip(made_faces(people=8, per_person=1), tmp_path / "other.zip")
+    assert "other data" in str(invoke("celeba-32", "--faces", other, "--out", "more.html").exception)
+
+
 def test_energy_follows_from_hours_and_the_assumed_power(everything: dict[str, Path]) -> None:
     low, high = (gather(Sources(run=everything["run"], watts=watts)).cost for watts in (50, 200))
     assert low is not None
