@@ -128,6 +128,7 @@ def audit_json(audit: Audit) -> dict[str, Any]:
     return {
         **judgement_json(audit),
         "hash": audit.digest.hex(),
+        "cut_off": audit.cut_off,
         "image": None
         if image is None
         else {
@@ -333,6 +334,7 @@ def audit_lines(
     claim = audit.primary
     if claim is None:
         return lines
+    lines += cut_off_lines(audit.cut_off)
     if is_brief and audit.result is Result.VERIFIED and claim.story is not None:
         if claim.story.attested_keys is None:
             lines.append(_MAY_BE_WITHDRAWN)
@@ -360,6 +362,11 @@ def _other_registrations(audit: Audit) -> Iterator[str]:
             "which does not prove authorship."
         )
         yield from columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
+
+
+def cut_off_lines(warning: str | None) -> list[str]:
+    """Return the line that says what a node which is cut off cannot know, or no line."""
+    return [] if warning is None else [f"Caution: {warning}."]
 
 
 def offline_line(as_of_ms: int) -> str:

@@ -8,15 +8,16 @@ from typing import Any, Final
 from facechain.cli.common.output import facts
 from facechain.consensus.audit.combine_registrations import Result
 from facechain.consensus.audit.model_terms import registered_terms
-from facechain.media.dataset.layout import METADATA_FILE
+from facechain.media.dataset.layout import METADATA_FILE, PUBLISHED_LABELS_FILE
 from facechain.media.dataset.title import title_of
 from facechain.media.files.image_finder import SHOWN_MAX
 from facechain.media.marks.generator_model import name_for_programs
 from facechain.media.verdict.sentence_formatting import sentence
 from facechain.node.client.auditing.data_set.results import BatchAudit
 from facechain.node.client.auditing.image.bulk_audit import ImageProblem
+from facechain.node.client.base.node_url import without_credentials
 
-from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, remedy_lines
+from .audit import ONLY_A_CLAIM, batch_rows, brief_rows, cut_off_lines, remedy_lines
 from .bulk_audit_lines import printable_name
 from .data_set_statements import (
     EXACT,
@@ -47,6 +48,8 @@ _DIFFERENCES_SHOWN_MAX: Final = 200
 _NO_FILES: Final = (
     "The files were not compared. For that, audit the batch's folder, which `facechain fetch` downloads."
 )
+_NO_LIST: Final = "Incomplete: the author's file list is missing, so no path and no attachment was compared."
+_NO_LABELS: Final = f"Incomplete: the author's published labels, {PUBLISHED_LABELS_FILE}, are missing."
 
 
 def batch_json(found: BatchAudit) -> dict[str, Any]:
@@ -80,6 +83,10 @@ def batch_json(found: BatchAudit) -> dict[str, Any]:
         "left_out": {"charts": found.charts, "hidden": found.hidden},
         "misnamed": found.is_misnamed,
         "withdrawals_proven": found.withdrawals_proven,
+        "lacks_file_list": found.lacks_file_list,
+        "lacks_published_labels": found.lacks_published_labels,
+        "node": None if found.source is None else without_credentials(found.source.node),
+        "cut_off": found.cut_off,
     }
 
 
@@ -92,6 +99,7 @@ def batch_lines(found: BatchAudit) -> list[str]:
         lines.append(
             "Caution: the folder names another batch, network or author than the registered ones below."
         )
+    lines += cut_off_lines(found.cut_off)
     lines += [ONLY_FROM_LINK] * found.network_from_link
     lines += remedy_lines(found.batch.reasons, is_trusted=found.network_trusted)
     lines += newer_version_lines(found.newer_version)
@@ -130,6 +138,7 @@ def brief_batch_lines(found: BatchAudit, *, is_offline: bool) -> list[str]:
         lines.append(proof_age_line([found.batch], withdrawals_proven=found.withdrawals_proven))
     elif not found.withdrawals_proven:
         lines.append(WITHDRAWALS_UNPROVEN)
+    lines += cut_off_lines(found.cut_off)
     lines += newer_version_lines(found.newer_version)
     provenances = [part.provenance for part in found.batch.parts]
     return [*lines, *facts(brief_rows(provenances, batch=found.batch.id, is_trusted=found.network_trusted))]
@@ -141,7 +150,11 @@ def _brief_reason(found: BatchAudit) -> str | None:
 
 
 def _list_lines(found: BatchAudit) -> Iterator[str]:
-    """Yield what a file list confirms."""
+    """Yield what a file list confirms, and what the folder lacks of all that the author published."""
+    if found.lacks_file_list:
+        yield _NO_LIST
+    if found.lacks_published_labels:
+        yield _NO_LABELS
     if found.attachments is not None and not (found.problems or found.is_subset or found.not_checked):
         yield "Unchanged: every file has the path and the bytes that the author signed."
     if count := found.attachments:
@@ -152,6 +165,8 @@ def _list_lines(found: BatchAudit) -> Iterator[str]:
 def _completeness(found: BatchAudit) -> str:
     if found.attachments is not None and not found.missing and ImageProblem.MISSING in found.problems:
         return "Incomplete: attachments are missing."
+    if not found.missing and (found.lacks_file_list or found.lacks_published_labels):
+        return "No image is missing."
     return completeness(
         present=found.registered - found.excused - found.missing,
         registered=found.registered,

@@ -114,7 +114,8 @@ def audit(
     labels that their tables give them.
 
     The command asks a node for evidence and verifies it here, so you need not trust the node. Your trust
-    anchor is the network's genesis file. A link, and a batch that you fetched, need no options.
+    anchor is the network's genesis file. A link, and a batch that you fetched, need no options. If their node
+    is gone, the link's mirrors and your own node are asked.
     A registration proves which key registered these pixels, and when.
     That the image is synthetic is its author's claim, unless it is a public image of the built-in `portraits`: that
     is generated again here and compared. A generator that is not an ONNX file needs the extra 'producer'.
@@ -146,7 +147,7 @@ def _audit_one(run: AuditRun, subject: str, proof: Path | None) -> int:
     result = run_audit(subject, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
     if may_be_batch(result) and run.find_batch(subject) is not None:
         return run.audit([subject], out=None, proof=proof)
-    result = run.regenerate(result)
+    result = run.complete(result)
     if proof is not None:
         write_proof(result, proof, trust_network=run.trust_network, api=run.api, data_dir=run.data_dir)
     emit_report(audit_json(result), as_json=run.as_json, lines=audit_lines(result, is_brief=not run.verbose))

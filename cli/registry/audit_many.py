@@ -74,11 +74,15 @@ class AuditRun:
     _batches: BatchIds = field(default_factory=BatchIds)
     _codes: set[int] = field(default_factory=set)
 
-    def regenerate(self, audit: Audit) -> Audit:
-        """Generate the image of a single audit again."""
+    def complete(self, audit: Audit) -> Audit:
+        """Generate the image of a single audit again, and note whether the node is cut off."""
         from facechain.node.client.auditing.image.regenerator import regenerate_one
+        from facechain.node.client.auditing.trust.cut_off import with_cut_off
 
-        return self._ask(lambda client: regenerate_one(client, audit, self.policy))
+        async def run(client: NodeApi) -> Audit:
+            return await regenerate_one(client, await with_cut_off(client, audit), self.policy)
+
+        return self._ask(run)
 
     def names_batch(self, subject: str) -> bool:
         """Return whether an argument can only mean a batch: a link, the start of an id, or a fetched batch's id."""
@@ -269,6 +273,7 @@ class AuditRun:
         from facechain.node.client.auditing.image.bulk_audit import audit_each
         from facechain.node.client.auditing.image.bulk_inputs import each_input
         from facechain.node.client.auditing.image.regenerator import regenerate_each
+        from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 
         remaining = [item for item in each_input(given) if not output.has_result(item.name)]
         if not remaining:
@@ -289,6 +294,8 @@ class AuditRun:
                         output.add_single(item)
                     done += 1
                     progress("audit", done, len(remaining))
+            if (warning := await cut_off_warning(client)) is not None:
+                output.note(warning)
 
         with bars(quiet=output.is_on_terminal) as progress:
             self._ask(run)

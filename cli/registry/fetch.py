@@ -88,7 +88,8 @@ def fetch(
     """Download a published batch as a data set, with its labels and card.
 
     LINK is the address of the batch's page. It names the node and the network, which are remembered for audits of
-    this batch alone. ID is the id of a batch or of one part, or at least its first 12 digits.
+    this batch alone. If that node is gone or lacks files, the link's mirrors and your own node are asked, unless
+    you name a node with --api. ID is the id of a batch or of one part, or at least its first 12 digits.
 
     Each file is checked against the chain.
     Portraits that the node lacks are generated from the batch's seed. Withdrawn and erased images are left out.
@@ -97,7 +98,7 @@ def fetch(
     A folder that was published as it is arrives with its author's paths and files. If --out has those files already,
     only the files facechain.* are added, and none of yours is replaced or deleted.
 
-    The exit code is 1 if the batch or some images were not found, 2 if a check failed, 7 if the batch is withdrawn
+    The exit code is 1 if the batch or some of its files were not found, 2 if a check failed, 7 if the batch is withdrawn
     or disputed, and 8 if you have no trust anchor for the node's chain.
     """
     from facechain.media.dataset.link import is_web_address
@@ -175,6 +176,8 @@ def _lines(fetched: FetchedBatch, *, is_offline: bool, verbose: bool) -> list[st
     absent = list(_absent_images(fetched, is_offline=is_offline))
     if fetched.model_file is not None:
         absent.insert(0, ("model file", f"{fetched.path / fetched.model_file}, with the registered hash"))
+    if fetched.is_from_further_node or (verbose and fetched.nodes):
+        absent.insert(0, ("answered by", ", ".join(fetched.nodes)))
     if verbose:
         rows = (*_facts(fetched, is_offline=is_offline), *absent, *_labels(fetched))
         caveat = ["", *wrapped(ONLY_FROM_LINK)] if fetched.network_from_link else []

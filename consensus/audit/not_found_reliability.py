@@ -7,10 +7,10 @@ another network may lack some, and the audit then says that it cannot tell.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Any, Final
 
 from .revocation import Cause, Reason, Severity
 
@@ -100,6 +100,15 @@ class Search:
         if self.pruned_below > 1:
             text = f"the node that was asked has pruned the records below block {self.pruned_below}"
             yield text, "ask a node that keeps all records"
+
+
+def why_cut_off(status: Mapping[str, Any]) -> str | None:
+    """Return why the node with this JSON `status` may lack the newest blocks, such as "has no peers", or None."""
+    if status.get("syncing"):
+        return "is still fetching blocks"
+    if status.get("peers") == 0 and not status.get("sole_producer"):
+        return "has no peers"
+    return "receives no new blocks" if status.get("stale_tip") else None
 
 
 def format_iso_time(time_ms: int) -> str:

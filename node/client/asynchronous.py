@@ -24,6 +24,7 @@ from .auditing.image.bulk_audit import audit_each
 from .auditing.image.bulk_inputs import each_input, read_target
 from .auditing.image.image_reading import AuditedImage, open_image, read_image, read_image_file
 from .auditing.image.regenerator import RegenerationPolicy, regenerate_each, regenerate_one
+from .auditing.trust.cut_off import with_cut_off
 from .auditing.trust.trust_store import TrustStore, read_network
 from .base.api_tokens import api_token
 from .base.asyncio_bridge import in_thread
@@ -164,6 +165,7 @@ class AsyncNodeClient:
             found = await audit_image(
                 self.api, await in_thread(_read, image), trusted=self._trusted, keeper=trust_store
             )
+        found = await with_cut_off(self.api, found)
         return await regenerate_one(self.api, found, RegenerationPolicy(regenerate=regenerate))
 
     def audit_many(
@@ -376,8 +378,8 @@ class AsyncNodeClient:
 
         Args:
             batch: the id of a batch, of a group of parts or of one part, or its first 12 or more digits. Or a link
-                from `read_link`, whose node is asked unless the client was given an `address`. A string is never
-                treated as a link, because in a web service it may be untrusted input.
+                from `read_link`, whose node and mirrors are asked unless the client was given an `address`. A string
+                is never treated as a link, because in a web service it may be untrusted input.
             folder: a new or empty folder, or that of an earlier fetch, which is then continued and updated.
                 Default: a folder in the current one that is named after the batch's title.
             count: take only this many images from the start, and the remaining ones of the last person.

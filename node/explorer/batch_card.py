@@ -24,7 +24,13 @@ from facechain.media.dataset.published_labels import RecordedFile
 from facechain.media.dataset.table import CLUSTER, encode_row
 from facechain.media.dataset.table_summary import summarize_table
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
-from facechain.node.api.handlers.batch_contents import HEAD_BYTES, Refusal, hides_card
+from facechain.node.api.handlers.batch_contents import (
+    HEAD_BYTES,
+    Refusal,
+    hides_card,
+    serves_labels,
+    serves_list,
+)
 from facechain.node.api.handlers.batch_downloads import why_no_download, zip_name
 from facechain.node.api.handlers.server_config_and_context import ApiContext
 from facechain.node.api.views.batch_parts import linked_parts
@@ -75,6 +81,10 @@ def card_view(
         refusal = Refusal.LACKS_FILES
     elif folder and not folder["fits_in_zip"]:
         refusal = Refusal.TOO_LARGE
+    elif not folder and _lacks_description(
+        snapshot, context, parts, header, has_labels=published is not None
+    ):
+        refusal = Refusal.LACKS_FILES
     refusal = Refusal.HIDDEN if is_hidden else refusal
     counted = f"{data['images']:,} image{'' if data['images'] == 1 else 's'}"
     about = card.DataCard(
@@ -112,6 +122,20 @@ def card_view(
         "install": _INSTALL,
         "has_faces": context.config.faces and not context.config.read_token and data["is_whole"],
     }
+
+
+def _lacks_description(
+    snapshot: ChainSnapshot,
+    context: ApiContext,
+    parts: Sequence[bytes],
+    header: BatchHeader,
+    *,
+    has_labels: bool,
+) -> bool:
+    """Return whether a zip would need a file list or published labels, given that the page can show no list."""
+    if context.objects is not None and serves_list(snapshot, context.objects, parts):
+        return True
+    return not has_labels and serves_labels(snapshot, parts, header)
 
 
 def _registration(snapshot: ChainSnapshot, data: Mapping[str, Any], link: BatchLink) -> Published:

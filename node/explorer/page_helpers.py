@@ -12,6 +12,7 @@ from urllib.parse import quote
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
+from facechain.consensus.audit.not_found_reliability import why_cut_off
 from facechain.media.system.command_lines import quote_url
 from facechain.node.api.base.error_responses import ApiProblem, bad_request
 from facechain.node.api.base.parameters import receiving_body
@@ -36,6 +37,7 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     key_names = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
     names = {key.hex(): name for key, name in key_names.items()}
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
+    values["cut_off"] = why_cut_off(values["status"])
     partial_answers = context.reader.catalogue.partial_answers
     values["is_indexing"] = partial_answers > _partial_answers_before.get(partial_answers)
     values["network_page"] = network_page(request)

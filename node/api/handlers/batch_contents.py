@@ -1,6 +1,7 @@
 """Decides what a batch's zip holds, and makes it with the writer that `fetch` uses.
 
-Whether all images can be had is decided before the first byte. If an image turns out to be missing later, or anything
+Whether all images, the file list and the published labels can be had is decided before the first byte.
+ If an image turns out to be missing later, or anything
 in the download is withdrawn, erased or hidden before its end, it fails. Nothing is written to disk.
 """
 
@@ -19,6 +20,7 @@ from facechain.consensus.audit.combine_registrations import Result, result_of
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.statement import BatchHeader
 from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.media.dataset.attachments import AttachmentKind
 from facechain.media.dataset.chain_labels import ChainLabels
 from facechain.media.dataset.fetched_texts import FolderWriter, image_file_name
 from facechain.media.dataset.layout import IMAGES, METADATA_FILE, PROOF_FILE, PUBLISHED_LABELS_FILE
@@ -36,7 +38,8 @@ from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.views.batch_parts import linked_parts
 from facechain.node.api.views.batch_proof import BatchProof, has_statements_after
 from facechain.node.api.views.batch_summary import BatchSummary, SummaryReader
-from facechain.node.api.views.served_folder import served_folder
+from facechain.node.api.views.served_folder import is_served, served_folder
+from facechain.node.image_store.attachment_status import AttachingBatch
 from facechain.node.image_store.label_status import why_not_kept
 
 from .folder_archive import ZIP_TOO_LARGE, FolderArchive
@@ -218,12 +221,27 @@ async def batch_contents(context: ApiContext, batch_id: bytes, *, is_zip: bool =
     )
     parts = [part.id for part in found.batch.parts]
     served = await context.reader.view(lambda snapshot: served_folder(snapshot, found.objects, parts))
-    if served is None:
-        return found
-    folder = await context.reader.transfer(lambda: FolderArchive.read(served, found.batch, is_zip=is_zip))
-    if folder is not None and is_zip:
+    folder = None
+    if served is not None:
+        folder = await context.reader.transfer(lambda: FolderArchive.read(served, found.batch, is_zip=is_zip))
+    if folder is None:
+        if await context.reader.view(lambda snapshot: serves_list(snapshot, found.objects, parts)):
+            raise _unavailable(
+                "this node lacks the batch's file list, with the author's paths and attachments"
+            )
+        if has_labels and found.labels_file is None and ChainLabels(found.batch).published is not None:
+            raise _unavailable("this node lacks the batch's published labels")
+    elif is_zip:
         folder = await context.reader.view(folder.with_attachments)
     return replace(found, folder=folder)
+
+
+def serves_list(snapshot: ChainSnapshot, objects: ImageFileStore, parts: Sequence[bytes]) -> bool:
+    """Return whether a batch has a file list that this node hands out, if it has it. A zip needs such a list."""
+    batch = AttachingBatch.read(snapshot.chain, parts)
+    if batch is None or len(parts) != batch.header.part_count:
+        return False
+    return is_served(snapshot, objects, batch, AttachmentKind.FILE_LIST)
 
 
 def proven_batch(

@@ -6,7 +6,7 @@ Only the files `facechain.*` are added, at the top. Without the list, the images
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -28,16 +28,16 @@ from facechain.media.files.temporary import is_temporary
 from facechain.media.system.resources import free_bytes
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_list
-from facechain.node.client.base.errors import CheckFailedError, NotFoundError, RefusedError
+from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
 from facechain.node.client.base.node_requests import NodeRefused
 
 from .data_set_files import create_folder
+from .fetch_nodes import FetchNodes, is_gone
 from .listed_files import AttachmentFiles, ListedImageFiles
 from .tree_writer import IN_THE_WAY, TreeWriter
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
-    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.delivery import Progress
 
     from .results import FetchedBatch
@@ -55,36 +55,39 @@ class NoList:
 
     def added_to(self, found: FetchedBatch) -> FetchedBatch:
         warnings = found.warnings if self.warning is None else (*found.warnings, self.warning)
-        return replace(found, warnings=warnings, missing_attachments=(OWN_LIST,) if self.is_missing else ())
+        missing = (OWN_LIST, *found.missing_attachments) if self.is_missing else found.missing_attachments
+        return replace(found, warnings=warnings, missing_attachments=missing)
 
 
-async def find_authors_folder(
-    client: NodeApi, batch: RegisteredBatch, folder: Path
-) -> AuthorsFolder | NoList:
-    """Get and check a batch's file list: from the folder of an earlier run, or else from the node.
+async def find_authors_folder(nodes: FetchNodes, folder: Path) -> AuthorsFolder | NoList:
+    """Get and check a batch's file list: from the folder of an earlier run, or else from a node.
 
     Raises:
         CheckFailedError: the list is not the registered one, is unsafe, or does not have the batch's images.
     """
+    batch = nodes.batch
     if (recorded := recorded_list(batch.provenance)) is None:
         return NoList()
     if len(batch.parts) != batch.provenance.header.part_count:
         return NoList(warning=f"this is only a part of a published folder, {_NUMBERED}")
-    try:
-        data = await in_thread(_earlier_list, folder / OWN_LIST, recorded)
-        data = data or await download_list(client, batch.parts[0].id, recorded)
-    except (NotFoundError, RefusedError) as error:
-        if await in_thread(_has_other_files, folder, batch):
-            raise
-        if isinstance(error, NodeRefused) and error.code in {"erased", "withdrawn"}:
-            return NoList(warning=f"the batch's file list was {error.code}, {_NUMBERED}")
+    data = await in_thread(_earlier_list, folder / OWN_LIST, recorded) or await nodes.download(
+        recorded.digest, lambda client: download_list(client, batch.parts[0].id, recorded)
+    )
+    if isinstance(data, ClientError):
+        if isinstance(data, UnreachableError) or await in_thread(_has_other_files, folder, batch):
+            raise data
+        if isinstance(data, NodeRefused) and is_gone(data):
+            return NoList(warning=f"the batch's file list was {data.code}, {_NUMBERED}")
         advice = "For those, fetch from the author's node into a new folder"
         return NoList(
             warning=f"this node lacks the batch's file list, {_NUMBERED}. {advice}", is_missing=True
         )
     if await in_thread(_names_batch, folder, batch, REGISTRATION_FILE):
         advice = "For those, fetch into a new folder"
-        return NoList(warning=f"{folder} was first fetched without the file list, {_NUMBERED}. {advice}")
+        return NoList(
+            warning=f"{folder} was first fetched without the file list, {_NUMBERED}. {advice}",
+            is_missing=True,
+        )
     try:
         return await in_thread(AuthorsFolder, folder, batch, data)
     except FileRejected as error:
@@ -185,28 +188,25 @@ class AuthorsFolder:
 
     async def finish(
         self,
-        client: NodeApi,
+        nodes: FetchNodes,
         images: ListedImageFiles,
         *,
         gone: Collection[BatchMember],
-        confirm_gone: Callable[[BatchMember], Awaitable[None]],
         unwanted: Iterable[BatchMember],
         on_progress: Progress,
     ) -> AttachmentFiles:
         """Get the attachments, sync the tree, and write the checksums of all files that should be there."""
         total = await in_thread(self._attachment_bytes)
         attachments = AttachmentFiles(
-            client,
-            self._batch.parts[0].id,
-            self._tree,
-            lambda done: on_progress("attached bytes", done, total),
+            nodes, self._tree, lambda done: on_progress("attached bytes", done, total)
         )
         by_file = {image.record.file_hash: image for image in gone}
-        await attachments.gather(self._files.attachments(), by_file)
-        for file in attachments.gone:
-            if self._tree.exists(file.path):
-                await confirm_gone(by_file[file.digest])
+        await attachments.gather(self._files.attachments, by_file)
+        for file in (file for file in attachments.gone if self._tree.exists(file.path)):
+            if await nodes.confirm_gone(by_file[file.digest]):
                 await in_thread(images.remove_path, file.path, file.digest)
+            else:
+                images.undeleted.append(file.path)
         await in_thread(images.sync)
         absent = {images.name_of(image.stem) for image in (*gone, *unwanted)}
         await in_thread(self._write_checksums, absent.union(file.path for file in attachments.gone))

@@ -14,12 +14,12 @@ from facechain.media.errors import FileRejected
 from facechain.media.files.atomic_write import write_file
 from facechain.media.files.bounded_read import read_file
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import NotFoundError, RefusedError
-from facechain.node.client.base.node_requests import NodeRefused, NotANode
+from facechain.node.client.base.errors import ClientError
+
+from .fetch_nodes import FetchNodes, is_gone
 
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
-    from facechain.node.client.base.low_level_client import NodeApi
 
 _ASK_AUTHOR: Final = "fetch again from the author's node, with --api; if this is that node, ask the author to run `facechain submit --batch FOLDER --upload-only`"
 
@@ -32,24 +32,27 @@ class AuthorsLabels:
     warning: str | None = None
     is_forged: bool = False
     """Whether the node sent another file than the registered one."""
+    is_missing: bool = False
+    """Whether no node sent the labels, although they were neither withdrawn nor erased."""
 
 
-async def gather_labels(client: NodeApi | None, batch: RegisteredBatch, folder: Path) -> AuthorsLabels:
+async def gather_labels(nodes: FetchNodes | None, batch: RegisteredBatch, folder: Path) -> AuthorsLabels:
     """Check the batch's published labels against the chain, and save their file in `folder` for later audits."""
     recorded, path = ChainLabels(batch).published, folder / PUBLISHED_LABELS_FILE
     if recorded is None:
         return AuthorsLabels()
     data = await in_thread(_earlier_file, path, recorded)
     if data is None:
-        if client is None:
+        if nodes is None:
             return AuthorsLabels(warning="a proof file lacks the published labels; fetch them from a node")
-        try:
-            data = recorded.original(await client.batch_labels(batch.parts[0].id))
-        except (NotFoundError, RefusedError, NotANode) as error:
-            is_gone = isinstance(error, NodeRefused) and error.code in {"erased", "withdrawn"}
-            remark = error.message if is_gone else _ASK_AUTHOR
-            return AuthorsLabels(warning=f"this node lacks the published labels ({remark})")
-        if data is None:
+        sent = await nodes.download(recorded.digest, lambda client: client.batch_labels(batch.parts[0].id))
+        if isinstance(sent, ClientError):
+            remark = sent.message if is_gone(sent) else _ASK_AUTHOR
+            return AuthorsLabels(
+                warning=f"this node lacks the published labels ({remark})", is_missing=not is_gone(sent)
+            )
+        if (data := recorded.original(sent)) is None:
+            nodes.on_wrong_file()
             return AuthorsLabels(is_forged=True)
     try:
         labels = await in_thread(PublishedLabels.parse, data, recorded)

@@ -16,17 +16,15 @@ from .listed_files import AttachmentFiles
 from .tree_writer import TreeWriter
 
 if TYPE_CHECKING:
-    from facechain.consensus.audit.batch_evidence import RegisteredBatch
-    from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.delivery import Progress
 
+    from .fetch_nodes import FetchNodes
     from .results import FetchedBatch
 
 
-async def with_model(
-    client: NodeApi, batch: RegisteredBatch, fetched: FetchedBatch, on_progress: Progress
-) -> FetchedBatch:
+async def with_model(nodes: FetchNodes, fetched: FetchedBatch, on_progress: Progress) -> FetchedBatch:
     """Add a batch's generator to its fetched folder, and return the result with what became of that."""
+    batch = nodes.batch
     if (model := PublishedModel.of(batch.provenance)) is None:
         named = batch.provenance.model
         is_built_in = named is not None and built_in_generator(named.stage.artifact) is not None
@@ -34,10 +32,8 @@ async def with_model(
         return replace(fetched, warnings=(*fetched.warnings, f"the model was not fetched, because {why}"))
     tree = TreeWriter(fetched.path, batch.provenance.block_time_ms, [model.entry])
     total = model.content.size_bytes
-    files = AttachmentFiles(
-        client, batch.parts[0].id, tree, lambda done: on_progress("attached bytes", done, total)
-    )
-    await files.gather([model.entry], ())
+    files = AttachmentFiles(nodes, tree, lambda done: on_progress("attached bytes", done, total))
+    await files.gather(lambda: [model.entry], ())
     if files.present:
         await in_thread(sync_files, [fetched.path / model.name])
         return replace(fetched, model_file=model.name)

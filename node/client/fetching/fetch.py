@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -38,8 +38,6 @@ from facechain.node.client.auditing.data_set.batch_download import (
     read_with_other_parts,
 )
 from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
-from facechain.node.client.auditing.data_set.member_audit import is_proven_gone
-from facechain.node.client.auditing.image.audit import audit_hash
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.connection_errors import has_local_remedy
@@ -52,12 +50,14 @@ from facechain.node.client.base.errors import (
     UsageError,
 )
 from facechain.node.client.base.links import batch_link
+from facechain.node.client.base.node_url import without_credentials
 from facechain.node.client.base.versions import newer_version
 
 from .authors_folder import AuthorsFolder, find_authors_folder, holds_tree
 from .authors_labels import AuthorsLabels, gather_labels
 from .authors_model import with_model
 from .data_set_files import claim_folder, holds_fetched, save_texts
+from .fetch_nodes import FetchNodes
 from .folder_name import default_folder
 from .image_files import ImageFiles, Match, Origin
 from .image_sources import gather_images
@@ -67,7 +67,6 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
     from facechain.media.dataset.published_labels import PublishedLabels
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
-    from facechain.node.client.auditing.trust.trust_store import TrustStore
     from facechain.node.client.base.low_level_client import NodeApi
     from facechain.node.client.submitting.delivery import Progress
 
@@ -97,52 +96,89 @@ async def fetch_and_remember(
 ) -> FetchedBatch:
     """Fetch the batch that a link or an id names; see `AsyncNodeClient.fetch`.
 
-    1. Find the batch's node and network, and verify its registration.
-    2. Refuse a batch that is not published or is withdrawn. A folder that has it gets the proof of the withdrawal.
-    3. Remember the node and the network, for later audits of this batch.
-    4. Get the images, and write the files that describe them. A batch with a file list gets its author's tree.
-
-    A request whose connection is dropped is repeated a few times.
+    A request whose connection is dropped is repeated a few times. If a node stays away or lacks files, the link's
+    mirrors and the user's own node are asked, as the module `fetch_nodes` describes.
     """
-    # 1. Verify the registration.
-    source = await replace(trust, client=trust.node.persistent()).find(batch)
-    async with trust.of(source) as there:
-        client, trust_store = there.node.persistent(), there.keeper
-        try:
-            read = read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch
-            found = await read(
-                client, source.batch, trusted=there.trusted, keeper=trust_store, on_progress=on_progress
-            )
-            # 2. Refuse what is not available.
-            _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
-            folder = await in_thread(default_folder, found) if folder is None else Path(folder)
-            await _refuse_withdrawn(folder, found, client)
-            # 3. Remember the source.
-            link = str(await batch_link(client, found.id))
-            tree = await find_authors_folder(client, found, folder)
-            claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
-            await in_thread(_prepare, folder, found, link, count, claim)
-            warnings = await in_thread(_remember, trust, replace(source, batch=found.id, folder=folder))
-            # 4. Fill the folder.
-            if isinstance(tree, AuthorsFolder):
-                fetched = await _fill_tree(
-                    folder, found, client, trust_store, tree, count=count, on_progress=on_progress
-                )
-            else:
-                fetched = tree.added_to(
-                    await _fill(
-                        folder, found, client, trust_store, link=link, count=count, on_progress=on_progress
-                    )
-                )
-            fetched = replace(fetched, newer_version=await newer_version(client, found.parts[0].id))
-            fetched = await with_model(client, found, fetched, on_progress) if include_model else fetched
-        except UnreachableError as error:
-            if has_local_remedy(error):
-                error.advice = f"{error.advice}, and run the command again to continue"
-            elif type(error) is UnreachableError:
-                error.advice = "run the command again to continue, or name another node with --api"
-            raise
-    return replace(fetched, warnings=(*fetched.warnings, *warnings), network_from_link=source.is_from_link)
+    candidates = await replace(trust, client=trust.node.persistent()).find(batch)
+    source, read = (
+        candidates.source,
+        read_with_other_parts if isinstance(batch, BatchLink) else read_registered_batch,
+    )
+
+    async def verify_at(there: NodeAndNetwork) -> RegisteredBatch:
+        found = await read(
+            there.node.persistent(),
+            source.batch,
+            trusted=there.trusted,
+            keeper=there.keeper,
+            on_progress=on_progress,
+        )
+        _check_available(found, advice=_NAME_THE_NETWORK + "; if you did, ask another node")
+        return found
+
+    nodes = FetchNodes(candidates, verify_at)
+    request = _Request(folder=folder, count=count, include_model=include_model, on_progress=on_progress)
+    try:
+        async with candidates:
+            fetched = await nodes.run(partial(_fetch, nodes, trust, source, request))
+    except UnreachableError as error:
+        if nodes.answered and has_local_remedy(error):
+            error.advice = f"{error.advice}, and run the command again to continue"
+        elif nodes.answered and type(error) is UnreachableError:
+            error.advice = "run the command again to continue, or name another node with --api"
+        raise
+    return replace(
+        fetched,
+        warnings=(*nodes.warnings(), *fetched.warnings),
+        nodes=nodes.answered,
+        is_from_further_node=nodes.answered != (without_credentials(source.node),),
+        network_from_link=source.is_from_link,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Request:
+    """What the caller has asked for. The fields are the arguments of `AsyncNodeClient.fetch`."""
+
+    folder: Path | None
+    count: int | None
+    on_progress: Progress
+    include_model: bool = False
+
+
+async def _fetch(
+    nodes: FetchNodes, trust: NodeAndNetwork, source: BatchSource, request: _Request
+) -> FetchedBatch:
+    """Fetch a batch whose registration is verified.
+
+    1. Refuse a batch that is withdrawn. A folder that has it gets the proof of the withdrawal.
+    2. Get the batch's file list, if it has one, and claim the folder.
+    3. Remember the nodes and the network, for later audits of this batch.
+    4. Get the images, and write the files that describe them. A batch with a file list gets its author's tree.
+    """
+    # 1. Refuse what is withdrawn.
+    folder = await in_thread(default_folder, nodes.batch) if request.folder is None else Path(request.folder)
+    await nodes.add_earlier_proof(folder)
+    batch, count, on_progress = nodes.batch, request.count, request.on_progress
+    await _refuse_withdrawn(folder, batch, nodes.client)
+    # 2. Claim the folder.
+    link = str(await batch_link(nodes.client, batch.id))
+    tree = await find_authors_folder(nodes, folder)
+    claim = partial(tree.claim, on_progress=on_progress) if isinstance(tree, AuthorsFolder) else None
+    await in_thread(_prepare, folder, batch, link, count, claim)
+    # 3. Remember the source.
+    warnings = await in_thread(_remember, trust, replace(source, batch=batch.id, folder=folder))
+    # 4. Fill the folder.
+    if isinstance(tree, AuthorsFolder):
+        fetched = await _fill_tree(folder, nodes, tree, count=count, on_progress=on_progress)
+    else:
+        fetched = tree.added_to(
+            await _fill(folder, batch, nodes, link=link, count=count, on_progress=on_progress)
+        )
+    if request.include_model:
+        fetched = await with_model(nodes, fetched, on_progress)
+    newer = await newer_version(nodes.client, batch.parts[0].id)
+    return replace(fetched, warnings=(*fetched.warnings, *warnings), newer_version=newer)
 
 
 def _remember(trust: NodeAndNetwork, source: BatchSource) -> list[str]:
@@ -211,7 +247,7 @@ def restore_batch(
         ) from error
     link = _link_in(batch, [folder] if isinstance(proof, bytes) else [Path(proof).parent, folder])
     _prepare(folder, batch, link, count)
-    found = run_offline(_fill(folder, batch, None, None, link=link, count=count, on_progress=on_progress))
+    found = run_offline(_fill(folder, batch, None, link=link, count=count, on_progress=on_progress))
     return replace(found, network_from_link=there.source is not None and there.source.is_from_link)
 
 
@@ -252,8 +288,7 @@ def _naming_bad_files() -> Iterator[None]:
 async def _fill(
     folder: Path,
     batch: RegisteredBatch,
-    client: NodeApi | None,
-    trust_store: TrustStore | None,
+    nodes: FetchNodes | None,
     *,
     link: str | None,
     count: int | None,
@@ -266,20 +301,15 @@ async def _fill(
         files = await in_thread(
             ImageFiles, folder / IMAGES, lambda done: on_progress("fetch", done, len(wanted))
         )
-        authors = await gather_labels(client, batch, folder)
+        authors = await gather_labels(nodes, batch, folder)
         if count is not None:
             first = _whole_people(batch, wanted, count)
             chosen = _with_same_people(wanted, first, authors.labels)
             wanted = [image for image in wanted if image.stem in chosen or image.stem in files.earlier]
-        for stem in sorted(gone.keys() & files.earlier.keys()):
-            if client is None:
-                files.undeleted += files.earlier[stem]
-            else:
-                await _confirm_gone(client, gone[stem], trust_store)
-                await in_thread(files.remove, gone[stem])
-        saved = await _save_proof(folder / PROOF_FILE, batch, client)
+        await _remove_gone(nodes, gone, files)
+        saved = await _save_proof(folder / PROOF_FILE, batch, None if nodes is None else nodes.client)
         with closing(files):
-            obstacles = await gather_images(client, wanted, files)
+            obstacles = await gather_images(nodes, wanted, files)
         await in_thread(files.sync)
         rows = await in_thread(lambda: list(read_metadata(folder)))
         texts = await in_thread(
@@ -293,14 +323,13 @@ async def _fill(
 
 async def _fill_tree(
     folder: Path,
-    batch: RegisteredBatch,
-    client: NodeApi,
-    trust_store: TrustStore | None,
+    nodes: FetchNodes,
     tree: AuthorsFolder,
     *,
     count: int | None,
     on_progress: Progress,
 ) -> FetchedBatch:
+    batch = nodes.batch
     images = await in_thread(lambda: list(batch.images()))
     gone = {image.stem: image for image in images if image.is_withdrawn or image.is_erased}
     remaining = [image for image in images if image.stem not in gone]
@@ -310,21 +339,12 @@ async def _fill_tree(
         remaining[len(wanted) :],
     )
     wanted += (image for image in rest if image.stem in files.earlier)
-    for stem in sorted(gone.keys() & files.earlier.keys()):
-        await _confirm_gone(client, gone[stem], trust_store)
-        await in_thread(files.remove, gone[stem])
-    saved = await _save_proof(folder / OWN_PROOF, batch, client)
+    await _remove_gone(nodes, gone, files)
+    saved = await _save_proof(folder / OWN_PROOF, batch, nodes.client)
     with closing(files):
-        obstacles = await gather_images(client, wanted, files)
+        obstacles = await gather_images(nodes, wanted, files)
     unwanted = (image for image in rest if image.stem not in files.earlier)
-    others = await tree.finish(
-        client,
-        files,
-        gone=gone.values(),
-        confirm_gone=partial(_confirm_gone, client, trust_store=trust_store),
-        unwanted=unwanted,
-        on_progress=on_progress,
-    )
+    others = await tree.finish(nodes, files, gone=gone.values(), unwanted=unwanted, on_progress=on_progress)
     texts = FetchedTexts(files={}, labels=(), missing_labels=())
     found = _result(folder, batch, files, wanted=wanted, gone=gone, texts=texts, obstacles=obstacles)
     return tree.added_to(replace(found, awaits_checkpoint=not saved.evidence.is_final), others)
@@ -340,6 +360,8 @@ async def _save_proof(path: Path, batch: RegisteredBatch, client: NodeApi | None
 def _with_outcome(found: FetchedBatch, authors: AuthorsLabels) -> FetchedBatch:
     if authors.is_forged:
         return replace(found, failed={**found.failed, PUBLISHED_LABELS_FILE: WRONG_FILE})
+    if authors.is_missing:
+        found = replace(found, missing_attachments=(PUBLISHED_LABELS_FILE,))
     return found if authors.warning is None else replace(found, warnings=(*found.warnings, authors.warning))
 
 
@@ -422,18 +444,13 @@ def _check_available(batch: RegisteredBatch, *, advice: str | None) -> None:
             )
 
 
-async def _confirm_gone(client: NodeApi, image: BatchMember, trust_store: TrustStore | None) -> None:
-    """Demand the proof of a withdrawal or erasure, so that a node's word alone deletes no file."""
-    if image.part.claim.result is Result.WITHDRAWN:
-        return
-    found = await audit_hash(
-        client, image.record.pixel_hash, trusted=image.part.provenance.network_id, keeper=trust_store
-    )
-    if not await is_proven_gone(client, image, found, trust_store):
-        raise CheckFailedError(
-            f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
-            advice="ask another node",
-        )
+async def _remove_gone(nodes: FetchNodes | None, gone: Mapping[str, BatchMember], files: ImageFiles) -> None:
+    """Delete the files of withdrawn and erased images, as far as a node proves that they are."""
+    for stem in sorted(gone.keys() & files.earlier.keys()):
+        if nodes is not None and await nodes.confirm_gone(gone[stem]):
+            await in_thread(files.remove, gone[stem])
+        else:
+            files.undeleted += files.earlier[stem]
 
 
 def _warnings(batch: RegisteredBatch, files: ImageFiles, obstacles: Sequence[str]) -> Iterator[str]:

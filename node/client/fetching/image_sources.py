@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import BatchMember
     from facechain.node.client.base.low_level_client import NodeApi
 
+    from .fetch_nodes import FetchNodes
     from .image_files import ImageFiles
 
 IMAGES_PER_STEP: Final = 64
@@ -43,14 +44,32 @@ SINGLE_REQUESTS_AT_ONCE: Final = 8
 
 
 async def gather_images(
-    client: NodeApi | None, images: Sequence[BatchMember], files: ImageFiles
+    nodes: FetchNodes | None, images: Sequence[BatchMember], files: ImageFiles
 ) -> list[str]:
     """Get as many of the images as possible into `files`. Return the reasons why portraits could not be generated.
 
-    Without a `client`, nothing is downloaded.
+    Without `nodes`, nothing is downloaded.
     """
     earlier = [image for image in images if image.stem in files.earlier]
     await _in_parallel(lambda step: in_thread(files.keep, step), _steps(earlier), STEPS_AT_ONCE)
+    if nodes is None:
+        return await _gather_from(None, images, files)
+    obstacles: list[str] = []
+
+    async def get(client: NodeApi) -> list[bytes]:
+        wanted = [image for image in images if image.record.file_hash not in nodes.stopped]
+        try:
+            obstacles[:] = await _gather_from(client, wanted, files)
+        finally:
+            if files.rejected:
+                nodes.on_wrong_file()
+        return [] if files.rejected else [image.record.file_hash for image in files.lacking(wanted)]
+
+    await nodes.gather(get)
+    return obstacles
+
+
+async def _gather_from(client: NodeApi | None, images: Sequence[BatchMember], files: ImageFiles) -> list[str]:
     if client is not None:
         await _download_held(client, files, files.lacking(images))
     obstacles = []

@@ -14,8 +14,9 @@ from facechain.media.files.synced import sync_tree
 from facechain.media.formats.identification import MAX_FILE_BYTES
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.attachment_download import download_pieces
-from facechain.node.client.base.errors import NotFoundError, RefusedError
+from facechain.node.client.base.errors import NotFoundError, RefusedError, UnreachableError
 
+from .fetch_nodes import FetchNodes, is_gone
 from .image_files import ImageFiles, Match, Origin, in_groups
 from .results import WRONG_FILE
 from .tree_writer import IN_THE_WAY, TreeWriter
@@ -82,41 +83,77 @@ class ListedImageFiles(ImageFiles):
 class AttachmentFiles:
     """Downloads the attachments that a folder lacks, and notes what became of each."""
 
-    def __init__(
-        self, client: NodeApi, batch: bytes, tree: TreeWriter, on_bytes: Callable[[int], object]
-    ) -> None:
-        """`batch` is the id of the first part. `on_bytes` is called with the size of what is finished."""
-        self._client, self._batch, self._tree, self._on_bytes = client, batch, tree, on_bytes
+    def __init__(self, nodes: FetchNodes, tree: TreeWriter, on_bytes: Callable[[int], object]) -> None:
+        """`on_bytes` is called with the size of what is finished."""
+        self._nodes, self._tree, self._on_bytes = nodes, tree, on_bytes
+        self._batch = nodes.batch.parts[0].id
         self._done_bytes = 0
-        self.present = 0
-        self.missing: list[str] = []
+        self._present: set[str] = set()
+        self._missing: list[ListedFile] = []
+        self._is_gone = False
         self.failed: dict[str, str] = {}
         self.gone: list[ListedFile] = []
         """The attachments that are copies of the batch's withdrawn or erased images."""
 
-    async def gather(self, files: Iterable[ListedFile], gone: Collection[bytes]) -> None:
-        """Get all `files`, except those whose hashes are `gone`."""
-        for step in in_requests(files, lambda file: file.size_bytes):
-            self.gone += (file for file in step if file.digest in gone)
-            lacking = await in_thread(list, self._lacking(file for file in step if file.digest not in gone))
+    @property
+    def present(self) -> int:
+        """How many of the attachments are in the folder."""
+        return len(self._present)
+
+    @property
+    def missing(self) -> list[str]:
+        """The paths of the attachments that no node has sent."""
+        return [file.path for file in self._missing]
+
+    async def gather(self, files: Callable[[], Iterable[ListedFile]], gone: Collection[bytes]) -> None:
+        """Get all `files`, except those whose hashes are `gone`. Each node is asked for what the ones before it lacked."""
+        self.gone = [file for file in files() if file.digest in gone] if gone else []
+
+        async def get(client: NodeApi) -> list[bytes]:
             try:
-                if lacking and lacking[0].size_bytes > PIECE_BYTES:
-                    await self._get_large(lacking[0])
-                elif lacking:
-                    sent = await self._client.attachments(self._batch, [file.digest for file in lacking])
-                    await in_thread(self._save_all, lacking, sent)
-            except (NotFoundError, RefusedError):
-                self.missing += (file.path for file in lacking)
-            self._done_bytes += sum(file.size_bytes for file in step)
-            self._on_bytes(self._done_bytes)
+                await self._get_from(client, files(), gone)
+            finally:
+                if has_failed := WRONG_FILE in self.failed.values():
+                    self._nodes.on_wrong_file()
+            return [] if has_failed or self._is_gone else [file.digest for file in self._missing]
+
+        await self._nodes.gather(get)
+
+    async def _get_from(self, client: NodeApi, files: Iterable[ListedFile], gone: Collection[bytes]) -> None:
+        self._done_bytes, missing, self._missing = 0, self._missing, []
+        try:
+            for step in in_requests(files, lambda file: file.size_bytes):
+                open_files = (file for file in step if file.digest not in gone and not self._is_settled(file))
+                await self._get(client, await in_thread(list, self._lacking(open_files)))
+                self._done_bytes += sum(file.size_bytes for file in step)
+                self._on_bytes(self._done_bytes)
+        except UnreachableError:
+            self._missing = [file for file in missing if not self._is_settled(file)]
+            raise
+
+    def _is_settled(self, file: ListedFile) -> bool:
+        return file.path in self._present or file.path in self.failed
+
+    async def _get(self, client: NodeApi, files: Sequence[ListedFile]) -> None:
+        try:
+            if files and files[0].size_bytes > PIECE_BYTES:
+                await self._get_large(client, files[0])
+            elif files:
+                sent = await client.attachments(self._batch, [file.digest for file in files])
+                await in_thread(self._save_all, files, sent)
+        except (NotFoundError, RefusedError) as error:
+            self._is_gone |= is_gone(error)
+            self._missing += files
 
     def _lacking(self, files: Iterable[ListedFile]) -> Iterator[ListedFile]:
         for file in files:
             if self._tree.has(file.path, file.digest):
                 self._tree.drop_partial(file.digest)
-                self.present += 1
+                self._present.add(file.path)
             elif self._tree.exists(file.path) and not self._tree.is_own(file.path):
                 self.failed[file.path] = IN_THE_WAY
+            elif file.digest in self._nodes.stopped:
+                self._missing.append(file)
             elif file.size_bytes:
                 yield file
             else:
@@ -129,21 +166,21 @@ class AttachmentFiles:
             elif data:
                 self.failed[file.path] = WRONG_FILE
             else:
-                self.missing.append(file.path)
+                self._missing.append(file)
 
     def _note(self, file: ListedFile, *, is_written: bool) -> None:
         if is_written:
-            self.present += 1
+            self._present.add(file.path)
         else:
             self.failed[file.path] = IN_THE_WAY
 
-    async def _get_large(self, file: ListedFile) -> None:
+    async def _get_large(self, client: NodeApi, file: ListedFile) -> None:
         try:
             with await in_thread(self._tree.open_partial, file.digest) as stream:
                 start = min(stream.seek(0, os.SEEK_END), file.size_bytes)
-                is_whole = await self._complete(file, stream, start)
+                is_whole = await self._complete(client, file, stream, start)
                 if start and not is_whole:  # a power cut may have damaged the earlier pieces
-                    is_whole = await self._complete(file, stream, 0)
+                    is_whole = await self._complete(client, file, stream, 0)
         except (NotFoundError, RefusedError):
             await in_thread(self._tree.drop_partial, file.digest)
             raise
@@ -153,9 +190,9 @@ class AttachmentFiles:
             self.failed[file.path] = WRONG_FILE
         await in_thread(self._tree.drop_partial, file.digest)
 
-    async def _complete(self, file: ListedFile, stream: IO[bytes], start: int) -> bool:
+    async def _complete(self, client: NodeApi, file: ListedFile, stream: IO[bytes], start: int) -> bool:
         stream.truncate(stream.seek(start))
-        async for piece in download_pieces(self._client, self._batch, file.content, start):
+        async for piece in download_pieces(client, self._batch, file.content, start):
             await in_thread(partial(stream.write, piece))
             self._on_bytes(self._done_bytes + stream.tell())
         stream.seek(0)

@@ -64,12 +64,16 @@ class FetchedBatch:
     attachments: int | None = None
     """The number of attachments that are in the folder. None unless it has the author's own tree."""
     missing_attachments: tuple[str, ...] = ()
-    """The attachments, the file list or the requested model, if the node did not send them."""
+    """The attachments, the file list, the published labels or the requested model, if no node sent them."""
     unsupported_paths: Mapping[str, str] = field(default_factory=dict)
     """The paths of a published folder that this system cannot have, each with the reason."""
     is_model_published: bool = False
     model_file: str | None = None
     """The name of the generator's file in the folder, if it was requested and has the registered hash."""
+    nodes: tuple[str, ...] = ()
+    """The addresses of the nodes that answered, in order."""
+    is_from_further_node: bool = False
+    """Whether a mirror or the user's own node was used, because the first node was away or lacked files."""
 
     @property
     def images(self) -> int:

@@ -431,7 +431,7 @@ def test_node_without_the_list_gives_numbered_images_and_says_so(capsys):
     result = fetch(capsys, receipt, code=1)
     assert (result["images"], result["missing_attachments"]) == (3, ["facechain.files"])
     publish(capsys)
-    assert "fetch into a new folder" in fetch(capsys, receipt)["warnings"][0]
+    assert "fetch into a new folder" in fetch(capsys, receipt, code=1)["warnings"][0]
 
 
 def test_mistakes_are_refused_before_anything_is_signed(capsys, data_dir):

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+import urllib.error
 from datetime import datetime
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from facechain.node import http_server
 from facechain.node.client import AsyncNodeClient, NodeClient
 from support.chain import ADMIN, PRODUCER, SUBMITTER
 from support.commands import output, report
+from support.folder_trees import download_zip
 from support.forms import FORMS, rows_of, samples
 from support.portrait_batches import put
 from support.relay import refusal, relay
@@ -236,12 +238,19 @@ def test_missing_file_is_reported_by_submit_and_by_fetch(batch, capsys):
     (batch / FILE).rename("aside")
     receipt = submit(batch)
     assert "missing or changed" in receipt.warnings[-1]
-    result = fetch(capsys, receipt)
+    result = output(capsys, "fetch", receipt.link, "--out", "faces", code=1)
     assert "this node lacks the published labels" in result["warnings"][0]
     assert "person" in result["missing_labels"]
-    said(capsys, "audit", "faces")
+    assert result["missing_attachments"] == [FILE]
+    for command in ("audit", "verify"):
+        assert f"published labels, {FILE}, are missing" in said(capsys, command, "faces")
+    with pytest.raises(urllib.error.HTTPError) as refused:
+        download_zip(receipt.batch.hex())
+    with refused.value as answer:
+        assert b"lacks the batch's published labels" in answer.read()
     Path("aside").rename(batch / FILE)
     assert "person" in fetch(capsys, submit(batch))["labels"]
+    assert "missing" not in said(capsys, "verify", "faces")
 
 
 def test_wrong_file_from_a_node_fails_and_an_older_node_has_none(batch):
@@ -256,7 +265,7 @@ def test_wrong_file_from_a_node_fails_and_an_older_node_has_none(batch):
     forged = fetched(lambda body: body.replace(b"Ann", b"Eve"))
     assert (list(forged.failed), forged.labels, Path("faces", FILE).exists()) == ([FILE], ("cluster",), False)
     older = fetched(lambda _: refusal(404, "no-such-path"))
-    assert older.is_complete
+    assert older.missing_attachments == (FILE,)
     assert "lacks the published labels" in older.warnings[0]
 
 

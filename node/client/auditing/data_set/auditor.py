@@ -5,7 +5,7 @@ It works through a node, or offline from the proof files of batches. `Auditor.au
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -19,6 +19,7 @@ from facechain.media.dataset.reader import Contents, DataSet, open_data_set, ste
 from facechain.media.errors import MissingPackageError
 from facechain.media.files.image_finder import join_names
 from facechain.node.client.auditing.image.regenerator import RegenerationPolicy
+from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
 from facechain.node.client.base.asyncio_bridge import in_thread, run_offline
 from facechain.node.client.base.errors import (
@@ -43,6 +44,7 @@ from .results import DataSetAudit
 if TYPE_CHECKING:
     from facechain.consensus.audit.batch_evidence import RegisteredBatch
     from facechain.node.client.auditing.image.bulk_audit import Audited
+    from facechain.node.client.auditing.trust.batch_nodes import BatchNodes
     from facechain.node.client.auditing.trust.fetched_batches import BatchSource
 
     from .results import BatchAudit
@@ -99,6 +101,8 @@ class Auditor(AuditOptions):
                 auditor = replace(self, trust=replace(self.trust, client=None)) if fetched else self
                 check = LooseCheck(auditor, rest, proofs=fetched or proofs, is_strict=is_strict)
                 loose = await check.run(in_batches)
+                if loose.images and (warning := await cut_off_warning(auditor.trust.client)) is not None:
+                    self.listener.note(warning)
                 if not (batches or loose.images):
                     raise _no_image(rest)
         return DataSetAudit(path=path, batches=batches, loose=loose, unknown=unknown)
@@ -113,15 +117,28 @@ class Auditor(AuditOptions):
 
     async def audit_named(self, given: BatchLink | bytes | str) -> BatchAudit:
         """Audit the records of the batch that a link, an id or the start of an id names."""
-        source = await self.trust.find(given)
-        async with self.trust.of(source) as there:
+        nodes = await self.trust.find(given)
+
+        async def read(there: NodeAndNetwork) -> RegisteredBatch:
             if isinstance(given, BatchLink):
-                batch = await read_with_other_parts(
-                    there.node, source.batch, trusted=there.trusted, keeper=there.keeper
+                return await read_with_other_parts(
+                    there.node, given.batch, trusted=there.trusted, keeper=there.keeper
                 )
-            else:
-                batch = await self.read_batch(source.batch, there)
+            return await self.read_batch(nodes.source.batch, there)
+
+        batch, source = await self._read_at_first(nodes, read)
+        async with self.trust.of(source) as there:
             return await replace(self, trust=there).audit_records(batch)
+
+    async def _read_at_first(
+        self, nodes: BatchNodes, read: Callable[[NodeAndNetwork], Awaitable[RegisteredBatch]]
+    ) -> tuple[RegisteredBatch, BatchSource | None]:
+        """Read a batch at the first node that has it, and tell the listener if that is not the expected one."""
+        async with nodes:
+            there, batch = await nodes.first(read)
+        for note in nodes.notes(there):
+            self.listener.note(note)
+        return batch, there.source
 
     async def read_batch(self, batch: bytes, there: NodeAndNetwork | None = None) -> RegisteredBatch:
         """Read the batch that the id of a part or a group means. A group that the user sent means the user's parts."""
@@ -157,11 +174,15 @@ class Auditor(AuditOptions):
         proofs = {named: proof for named, proof in inside.items() if self.trust.of_proof(*named).source}
         batches = []
         for batch, network in await in_thread(with_images_in, contents, proofs):
-            async with self.trust.of(await self.trust.remembered(batch, network)) as there:
-                parts = [part.evidence.batch.statement.id for part in proofs[batch, network].parts]
-                batches.append(
-                    await read_registered_batch(there.node, parts, trusted=there.trusted, keeper=there.keeper)
-                )
+            parts = [part.evidence.batch.statement.id for part in proofs[batch, network].parts]
+            nodes, read = await self.trust.remembered(batch, network), partial(_read_parts, parts)
+            found, source = (
+                (await read(self.trust), None) if nodes is None else await self._read_at_first(nodes, read)
+            )
+            async with self.trust.of(source) as there:
+                if (warning := await cut_off_warning(there.node)) is not None:
+                    self.listener.note(warning)
+            batches.append(found)
             if batches[-1].id != batch:
                 raise CheckFailedError(
                     f"a proof file in {data_set.path} names batch {batch.hex()}, but has other parts"
@@ -198,17 +219,13 @@ class Auditor(AuditOptions):
             batch = await in_thread(partial(choose_proof, folder, proofs, is_only=is_only))
             return folder, batch, trust.of_proof(batch.id, batch.provenance.network_id).source
         named = await in_thread(named_in, folder)
-        source = None if named is None else await trust.remembered(named.batch, named.network_id)
-        if source is not None:
-            async with trust.of(source) as there:
-                batch = await find_folder_batch(
-                    there.node, folder, trusted=there.trusted, keeper=there.keeper
-                )
+        nodes = None if named is None else await trust.remembered(named.batch, named.network_id)
+        if nodes is not None:
+            batch, source = await self._read_at_first(nodes, partial(_read_folders_batch, folder))
             # The folder's files can name the fetched batch and still lead to another one.
-            if source.batch in {batch.id, batch.plain_id}:
+            if nodes.source.batch in {batch.id, batch.plain_id}:
                 return folder, batch, source
-        batch = await find_folder_batch(trust.node, folder, trusted=trust.trusted, keeper=trust.keeper)
-        return folder, batch, None
+        return folder, await _read_folders_batch(folder, trust), None
 
     async def _check_folders(
         self, found: list[_Found], rest: Contents | None
@@ -225,6 +242,14 @@ class Auditor(AuditOptions):
             if rest is not None and folder.location is not None:
                 listing.add(folder, folder.location.prefix)
         return tuple(batches), listing
+
+
+async def _read_parts(parts: Sequence[bytes], there: NodeAndNetwork) -> RegisteredBatch:
+    return await read_registered_batch(there.node, parts, trusted=there.trusted, keeper=there.keeper)
+
+
+async def _read_folders_batch(folder: Contents, there: NodeAndNetwork) -> RegisteredBatch:
+    return await find_folder_batch(there.node, folder, trusted=there.trusted, keeper=there.keeper)
 
 
 @asynccontextmanager

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.audit.judgement import Result, not_found
 from facechain.consensus.audit.model_terms import registered_terms
 from facechain.consensus.audit.revocation import Cause
-from facechain.media.dataset.attachments import RecordedFile, pieces_of
+from facechain.media.dataset.attachments import RecordedFile, pieces_of, recorded_list
 from facechain.media.dataset.card_check import check_card
 from facechain.media.dataset.layout import IMAGES
 from facechain.media.dataset.published_model import PublishedModel
@@ -28,6 +28,7 @@ from facechain.node.client.auditing.image.bulk_audit import Audited, ImageProble
 from facechain.node.client.auditing.image.bulk_inputs import AuditInput
 from facechain.node.client.auditing.image.regeneration_result import overruled
 from facechain.node.client.auditing.image.regenerator import SAMPLE_IMAGES, Regenerator, map_ahead
+from facechain.node.client.auditing.trust.cut_off import cut_off_warning
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import CheckFailedError, ClientError
 from facechain.node.client.base.versions import newer_version
@@ -67,7 +68,11 @@ async def check_batch(options: AuditOptions, batch: RegisteredBatch, folder: Con
         await files.find_published_labels(options.trust.client)
     with Regenerator(options.trust.client, options.policy) as regenerator:
         found = await _BatchCheck(options, batch, regenerator, files).run()
-    return replace(found, newer_version=await newer_version(options.trust.client, batch.parts[0].id))
+    return replace(
+        found,
+        newer_version=await newer_version(options.trust.client, batch.parts[0].id),
+        cut_off=await cut_off_warning(options.trust.client),
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -171,6 +176,8 @@ class _BatchCheck:
             further_data=self._tally.further_data | files.further_data,
             causes=files.causes(),
             is_misnamed=is_misnamed(contents, self._batch),
+            lacks_file_list=recorded_list(self._batch.provenance) is not None,
+            lacks_published_labels=files.lacks_published_labels(labels),
         )
         proofs = ProofReader(trust=self._trust, headers=self._options.headers)
         return with_exactness(found, contents, self._not_bare, proofs)

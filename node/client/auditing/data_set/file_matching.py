@@ -213,6 +213,15 @@ class BatchMatcher:
         for part, labels in self._chain.parts.items():
             await self._labels.find_published(client, part.id, labels.published)
 
+    def lacks_published_labels(self, labels: LabelCheck) -> bool:
+        """Return whether the author has published labels that are neither in the folder's table nor in their own file.
+
+        Nodes give them up after an erasure, so that no folder can be expected to have them then.
+        """
+        if self._chain.published is None or any(part.erased for part in self._chain.parts):
+            return False
+        return not self._labels.has_published(self._chain.published, labels)
+
     def causes(self) -> dict[str, str]:
         """Return why each foreign, unreadable or unchecked file is so, as far as that is known."""
         found = self.contents.remarks()

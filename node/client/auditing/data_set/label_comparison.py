@@ -123,6 +123,15 @@ class LabelComparison:
                     data = await client.batch_labels(part_id)
                     self._from_node[recorded] = await in_thread(PublishedLabels.parse, data, recorded)
 
+    def has_published(self, recorded: RecordedFile, found: LabelCheck) -> bool:
+        """Return whether the data set has the file of published labels, or a table with all that the node sent."""
+        if recorded not in self._published:
+            self._published[recorded] = self._read_published(recorded)
+        if not isinstance(self._published[recorded], str):
+            return True
+        sent = self._from_node.get(recorded)
+        return sent is not None and set(sent.columns) <= set(found.checked)
+
     def compare(
         self, rows: Sequence[LabelRow], part: PartLabels, record: Record, stem: str, *, from_node: bool = True
     ) -> Fit:

@@ -125,6 +125,12 @@ class BatchAudit:
     exact_without: tuple[str, ...] = ()
     """What a system has left in the folder, such as `.DS_Store`, if deleting that makes the folder exact."""
     is_exact_if_unpacked: bool = False
+    lacks_file_list: bool = False
+    """Whether the author signed a list of paths and attachments, and the folder was compared with none."""
+    lacks_published_labels: bool = False
+    """Whether the author published labels, and the folder does not have their file."""
+    cut_off: str | None = None
+    """A sentence on how old the evidence is, if the node says that it may have missed blocks."""
 
     @property
     def is_exact(self) -> bool:
@@ -183,7 +189,9 @@ class BatchAudit:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every image is there, except for those that signed statements show to be withdrawn or erased."""
+        """Whether all that the author published is there, except for what is proven to be withdrawn or erased."""
+        if self.lacks_file_list or self.lacks_published_labels:
+            return False
         if self.attachments is not None and ImageProblem.MISSING in self.problems:
             return False
         return not self.missing and (self.withdrawals_proven or not self.excused)

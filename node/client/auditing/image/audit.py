@@ -88,6 +88,8 @@ class Audit:
     """
     reproduction: Reproduction | None = None
     """What came of generating the image again, or why that was not tried. None for a saved proof of one image."""
+    cut_off: str | None = None
+    """A sentence on how old the evidence is, if the node says that it may have missed blocks. Bulk audits leave it out."""
 
     @property
     def regenerated(self) -> bool | None:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from facechain.media.dataset.link import usable_mirrors
 from facechain.media.files.atomic_write import write_durably
 from facechain.node.client.base.errors import UsageError
 from facechain.node.client.base.hash_parsing import parse_hash
@@ -30,6 +31,8 @@ class BatchSource:
     """Whether only a link names the network. Anybody can make a network, and give its keys any names."""
     folder: Path | None = None
     """Where the batch was last fetched to, if that is known. The folder may have been moved since."""
+    mirrors: tuple[str, ...] = ()
+    """The further nodes that the batch's link names."""
 
 
 class FetchedBatches:
@@ -45,6 +48,7 @@ class FetchedBatches:
             node = without_credentials(source.node)
             content = {"format": FORMAT, "node": node, "network_from_link": source.is_from_link}
             content |= {} if source.folder is None else {"folder": str(source.folder.absolute())}
+            content |= {"mirrors": list(source.mirrors)} if source.mirrors else {}
             write_durably(
                 self._folder / _file_name(source.batch, source.network), f"{json.dumps(content)}\n".encode()
             )
@@ -64,6 +68,7 @@ class FetchedBatches:
             content = json.loads((self._folder / _file_name(batch, network)).read_bytes())
             node, is_from_link = base_url(str(content["node"])), content["network_from_link"] is not False
             is_known, folder = content["format"] == FORMAT, content.get("folder")
+            mirrors = usable_mirrors(content.get("mirrors", ()))
         except (OSError, ValueError, KeyError, TypeError, UsageError):
             return None
         source = BatchSource(
@@ -72,6 +77,7 @@ class FetchedBatches:
             network=network,
             is_from_link=is_from_link,
             folder=Path(folder) if isinstance(folder, str) else None,
+            mirrors=mirrors,
         )
         return source if is_known else None
 

@@ -5,7 +5,7 @@ batch was fetched, and last the environment and the data directory's genesis fil
 
 The network of a link is trusted for that one batch, where a registration or a proof file names it. It never holds
 for other images, because anybody can register any hash on a network of their own.
-Only the user's own node gets the user's token.
+Only the user's own node gets the user's token. The module `batch_nodes` goes on to a link's mirrors.
 """
 
 from __future__ import annotations
@@ -20,8 +20,7 @@ from typing import Self
 
 from facechain.media.dataset.link import BatchLink
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.connection_errors import has_local_remedy
-from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UsageError
+from facechain.node.client.base.errors import RefusedError, UsageError
 from facechain.node.client.base.hash_parsing import parse_short_id
 from facechain.node.client.base.links import read_batch_id
 from facechain.node.client.base.low_level_client import NodeApi
@@ -29,6 +28,7 @@ from facechain.node.client.base.node_requests import COMMAND_PATIENCE_SECONDS
 from facechain.node.client.base.node_url import API_VARIABLE, base_url
 from facechain.node.settings.data_dir import DataDir
 
+from .batch_nodes import BatchNodes
 from .fetched_batches import BatchSource, FetchedBatches
 from .trust_store import TrustStore, read_network, trust_store
 
@@ -71,25 +71,21 @@ class NodeAndNetwork:
         """What `fetch` has remembered."""
         return FetchedBatches(None if self.data_dir is None else self.data_dir.fetched)
 
-    async def find(self, given: BatchLink | bytes | str) -> BatchSource:
-        """Return the source of the batch that a link, an id or the start of an id names."""
+    async def find(self, given: BatchLink | bytes | str) -> BatchNodes:
+        """Return the nodes to ask about the batch that a link, an id or the start of an id names."""
         if isinstance(given, BatchLink):
-            return await self._of_link(given)
+            return self._of_link(given)
         start = parse_short_id(given) if isinstance(given, str) else None
         if start is not None and not self.is_node_named:
             given = await in_thread(self.fetched.complete, start, self.trusted) or given
         batch = await read_batch_id(self.node, given)
         # If the user has a network, an id means a batch there.
         remembered = await self.remembered(batch, self.trusted)
-        return remembered or BatchSource(batch=batch, node=self.node.api, network=self.trusted)
+        own = BatchSource(batch=batch, node=self.node.api, network=self.trusted)
+        return remembered or BatchNodes(self, [own], checks_network=False)
 
-    async def _of_link(self, link: BatchLink) -> BatchSource:
-        """Return the source of a link's batch.
-
-        Raises:
-            RefusedError: the user named another network. No node has been asked then.
-            CheckFailedError: the node is on another network.
-        """
+    def _of_link(self, link: BatchLink) -> BatchNodes:
+        """Return the nodes of a link's batch. Raise RefusedError if the user named another network."""
         network = link.network or self.trusted
         is_other_network = network != self.trusted
         if is_other_network and self.is_network_named:
@@ -97,10 +93,14 @@ class NodeAndNetwork:
                 f"the link is for network {(network or b'').hex()}, but you trust network {(self.trusted or b'').hex()}",
                 advice="check the link and --trust-network",
             )
-        node = self.node.api if self.is_node_named else base_url(link.node)
-        source = BatchSource(batch=link.batch, node=node, network=network, is_from_link=is_other_network)
-        await self._check_node(source)
-        return source
+        source = BatchSource(
+            batch=link.batch,
+            node=self.node.api if self.is_node_named else base_url(link.node),
+            network=network,
+            is_from_link=is_other_network,
+            mirrors=link.mirrors,
+        )
+        return BatchNodes(self, self._in_turn(source), is_link=True)
 
     def recorded(self, batch: bytes, network: bytes | None) -> BatchSource | None:
         """Return the source from which a batch was fetched, or None if the user's own node and network apply."""
@@ -120,49 +120,25 @@ class NodeAndNetwork:
         source = self.recorded(batch, network)
         return self if source is None else replace(self, trusted=network, source=source)
 
-    async def remembered(self, batch: bytes, network: bytes | None) -> BatchSource | None:
-        """Return the `recorded` source with a node that answers for its network. Raise ClientError if none does."""
+    async def remembered(self, batch: bytes, network: bytes | None) -> BatchNodes | None:
+        """Return the nodes of the `recorded` source. On the user's own network, the user's own node comes first."""
         source = await in_thread(self.recorded, batch, network)
         if source is None:
             return None
-        errors = []
-        for candidate in (replace(source, node=node) for node in dict.fromkeys(self._nodes_for(source))):
-            try:
-                await self._check_node(candidate)
-            except ClientError as error:
-                errors.append(error)
-            else:
-                return candidate
-        raise errors[0]
+        return BatchNodes(self, self._in_turn(source, prefers_own=source.network == self.trusted))
 
-    def _nodes_for(self, remembered: BatchSource) -> list[str]:
-        """Return the nodes to try, in order. On the user's own network, the user's own node comes first."""
-        own = self.node.api
-        if self.is_node_named:
-            return [own]
+    def _in_turn(self, source: BatchSource, *, prefers_own: bool = False) -> list[BatchSource]:
+        """Return a source once for each node to try: its own, its mirrors, and the user's. `--api` allows only that one."""
+        own, nodes = self.node.api, [source.node, *filter(_is_valid, source.mirrors)]
         is_running = self.data_dir is not None and self.data_dir.run_file.exists()
         has_node = is_running or bool(os.environ.get(API_VARIABLE))
-        if remembered.network == self.trusted:
-            return [own, remembered.node] if has_node else [remembered.node, own]
-        return [remembered.node, own] if has_node else [remembered.node]
-
-    async def _check_node(self, source: BatchSource) -> None:
-        advice = "name another node of the batch's network with --api"
-        async with self.of(source) as there:
-            try:
-                found = (await there.node.persistent().status()).network_id
-            except ClientError as error:
-                if source.node != self.node.api and not has_local_remedy(error):
-                    is_refused = isinstance(error, RefusedError)
-                    error.advice = (
-                        "to send this node your token, name it with --api" if is_refused else advice
-                    )
-                raise
-        if source.network is not None and found != source.network:
-            raise CheckFailedError(
-                f"the node at {there.node.api} is on network {found.hex()}, and not on {source.network.hex()}",
-                advice=advice,
-            )
+        if self.is_node_named:
+            nodes = [own]
+        elif has_node and prefers_own:
+            nodes.insert(0, own)
+        elif has_node or source.network == self.trusted:
+            nodes.append(own)
+        return [replace(source, node=node) for node in dict.fromkeys(nodes)]
 
     @asynccontextmanager
     async def of(self, source: BatchSource | None) -> AsyncIterator[Self]:
@@ -177,3 +153,11 @@ class NodeAndNetwork:
         else:
             async with NodeApi(source.node, patience_seconds=COMMAND_PATIENCE_SECONDS) as client:
                 yield replace(self, client=client, trusted=source.network, source=source)
+
+
+def _is_valid(url: str) -> bool:
+    try:
+        base_url(url)
+    except UsageError:
+        return False
+    return True

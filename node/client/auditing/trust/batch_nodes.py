@@ -1,0 +1,158 @@
+"""Goes from one node of a batch to the next: from a link's own node to its mirrors, and then to the user's node.
+
+The next node is asked only if the previous one is unreachable, is no node of the batch's network, or lacks something.
+False evidence and withdrawals are answers, so they end the search. No node is contacted before it is needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, Final, Self, TypeVar
+
+from facechain.node.client.base.connection_errors import has_local_remedy
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+)
+from facechain.node.client.base.node_requests import NotANode
+from facechain.node.client.base.node_url import without_credentials
+
+if TYPE_CHECKING:
+    from .fetched_batches import BatchSource
+    from .node_and_network import NodeAndNetwork
+
+ResultT = TypeVar("ResultT")
+
+NO_ANSWER: Final = (UnreachableError, NotFoundError, RefusedError)
+"""The errors of a node that is gone, has not received the batch's blocks yet, or has pruned them."""
+
+_NAME_ANOTHER: Final = "name another node of the batch's network with --api"
+_REDIRECTS: Final = range(300, 400)
+
+
+class BatchNodes:
+    """The nodes that may be asked about one batch, in order. Use it with `async with`."""
+
+    def __init__(
+        self,
+        trust: NodeAndNetwork,
+        sources: Sequence[BatchSource],
+        *,
+        checks_network: bool = True,
+        is_link: bool = False,
+    ) -> None:
+        """With `is_link`, the first node is the author's choice, so its refusal of strangers is final."""
+        self._trust, self._sources = trust, sources
+        self._checks_network, self._is_link = checks_network, is_link
+        self._stack = AsyncExitStack()
+        self._opened: dict[str, NodeAndNetwork] = {}
+        self._errors: dict[str, ClientError] = {}
+        """Why each node is no longer asked."""
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._stack.aclose()
+
+    @property
+    def source(self) -> BatchSource:
+        """The batch, its network, and the node that is asked first."""
+        return self._sources[0]
+
+    async def each(self) -> AsyncIterator[NodeAndNetwork]:
+        """Yield the nodes that answer for the batch's network. Only the user's own gets the user's token."""
+        for source in self._sources:
+            if source not in self._sources:  # see `contact_no_more`
+                return
+            if source.node not in self._opened:
+                await self._open(source)
+            if source.node not in self._errors:
+                yield self._opened[source.node]
+
+    async def first(
+        self, ask: Callable[[NodeAndNetwork], Awaitable[ResultT]]
+    ) -> tuple[NodeAndNetwork, ResultT]:
+        """Return the first node that has an answer, with that answer. Raise `failure()` if none has."""
+        async for there in self.each():
+            try:
+                return there, await ask(there)
+            except NO_ANSWER as error:
+                self.drop(there, error)
+        raise self.failure()
+
+    def drop(self, there: NodeAndNetwork, error: ClientError) -> None:
+        """Ask a node no more, because of `error`."""
+        self._errors.setdefault(_address(there), error)
+
+    def contact_no_more(self) -> None:
+        """Give up the nodes that have not been contacted yet."""
+        self._sources = [source for source in self._sources if source.node in self._opened]
+
+    def is_first(self, there: NodeAndNetwork) -> bool:
+        """Return whether this is the node that the user would expect to answer."""
+        return _address(there) == self.source.node
+
+    def has_more_after(self, there: NodeAndNetwork) -> bool:
+        """Return whether any node is left to try after this one."""
+        nodes = [source.node for source in self._sources]
+        return any(node not in self._errors for node in nodes[nodes.index(_address(there)) + 1 :])
+
+    def passed_over(self) -> list[str]:
+        """Say for each node that was dropped why it was."""
+        return [_why_dropped(node, error) for node, error in self._errors.items()]
+
+    def notes(self, there: NodeAndNetwork) -> list[str]:
+        """Say which node has answered in place of the first one, and why. There is nothing to say about the first."""
+        return [] if self.is_first(there) else [*self.passed_over(), f"the node at {there.node.api} answered"]
+
+    def failure(self) -> ClientError:
+        """Return the error of the first node that was dropped, with a few words on the others. Call it only once."""
+        (_, error), *others = self._errors.items()
+        if others:
+            reasons = "; ".join(_why_dropped(node, other) for node, other in others)
+            error.message += f", and no other node could help ({reasons})"
+        return error
+
+    async def _open(self, source: BatchSource) -> None:
+        there = self._opened[source.node] = await self._stack.enter_async_context(self._trust.of(source))
+        if not self._checks_network:
+            return
+        try:
+            found = (await there.node.persistent().status()).network_id
+        except ClientError as error:
+            is_refused = isinstance(error, RefusedError)
+            if source.node != self._trust.node.api and not (has_local_remedy(error) or _is_redirect(error)):
+                error.advice = (
+                    "to send this node your token, name it with --api" if is_refused else _NAME_ANOTHER
+                )
+            if is_refused and self._is_link and self.is_first(there):
+                raise
+            self.drop(there, error)
+            return
+        if source.network is not None and found != source.network:
+            message = (
+                f"the node at {there.node.api} is on network {found.hex()}, and not on {source.network.hex()}"
+            )
+            self.drop(there, CheckFailedError(message, advice=_NAME_ANOTHER))
+
+
+def _address(there: NodeAndNetwork) -> str:
+    return there.node.api if there.source is None else there.source.node
+
+
+def _is_redirect(error: ClientError) -> bool:
+    """Return whether a server redirected the request. The error's advice then names the target."""
+    return isinstance(error, NotANode) and error.status in _REDIRECTS
+
+
+def _why_dropped(node: str, error: ClientError) -> str:
+    address = without_credentials(node)
+    text = (
+        error.message if address in error.message else f"the node at {address} did not help: {error.message}"
+    )
+    return f"{text}; {error.advice}" if _is_redirect(error) else text

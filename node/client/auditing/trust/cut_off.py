@@ -1,0 +1,34 @@
+"""Notices that a node is cut off from its network. Its proofs are still valid, but cannot show later withdrawals."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from facechain.consensus.audit.not_found_reliability import format_iso_time, why_cut_off
+from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.responses import Fields
+
+if TYPE_CHECKING:
+    from facechain.node.client.auditing.image.audit import Audit
+    from facechain.node.client.base.low_level_client import NodeApi
+
+
+async def cut_off_warning(client: NodeApi | None) -> str | None:
+    """Say how old a node's evidence is, if the node may have missed blocks. This rests on the node's own word."""
+    with suppress(ClientError):
+        if client is not None:
+            status = (await client.status()).content
+            if (cause := why_cut_off(status)) is not None:
+                time = format_iso_time(Fields.of("status", status).number("tip_time_ms"))
+                return (
+                    f"the node at {client.api} {cause}, so its evidence is as of {time}, "
+                    "and does not cover later withdrawals"
+                )
+    return None
+
+
+async def with_cut_off(client: NodeApi, audit: Audit) -> Audit:
+    """Return the audit of one image with its `cut_off_warning`. An image that was not found has its own reasons."""
+    return replace(audit, cut_off=await cut_off_warning(client)) if audit.claims else audit

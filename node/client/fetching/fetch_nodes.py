@@ -1,0 +1,228 @@
+"""Lets one fetch take its files from several nodes, without losing a withdrawal that any of them has shown.
+
+Every file is checked against the chain, so it may come from any node. What was withdrawn is another matter, because a
+mirror can lag behind. The fetch therefore leaves out what any node that it has met, or the folder's earlier proof,
+shows to be withdrawn or erased. It deletes a file only if the current node proves that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from facechain.consensus.audit.combine_registrations import Result
+from facechain.consensus.withhold_or_erase_requests import FileState
+from facechain.media.dataset.layout import PROOF_FILE
+from facechain.media.files.listed_paths import OWN_PROOF
+from facechain.node.client.auditing.data_set.batch_proofs import ProofReader, merge_proofs
+from facechain.node.client.auditing.data_set.member_audit import is_proven_gone
+from facechain.node.client.auditing.image.audit import audit_hash
+from facechain.node.client.auditing.trust.batch_nodes import NO_ANSWER
+from facechain.node.client.auditing.trust.cut_off import cut_off_warning
+from facechain.node.client.base.asyncio_bridge import in_thread
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+)
+from facechain.node.client.base.node_requests import NodeRefused, NotANode
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from facechain.consensus.audit.batch_evidence import BatchMember, RegisteredBatch
+    from facechain.node.client.auditing.trust.batch_nodes import BatchNodes
+    from facechain.node.client.auditing.trust.node_and_network import NodeAndNetwork
+    from facechain.node.client.base.low_level_client import NodeApi
+
+ResultT = TypeVar("ResultT")
+
+_GONE: Final = frozenset({FileState.WITHDRAWN, FileState.ERASED})
+
+
+class _NewWithdrawals(Exception):
+    """A further node has shown withdrawals that the fetch did not know of, so the fetch begins again."""
+
+
+class FetchNodes:
+    """The nodes of one fetch, and what they have shown of the batch. The attributes are set by `run`."""
+
+    batch: RegisteredBatch
+    """The verified registration, with every withdrawal that is known so far."""
+    _prover: NodeAndNetwork
+    """The node that is asked for proofs."""
+    _proven: RegisteredBatch
+    """The registration as that node shows it."""
+
+    def __init__(
+        self, nodes: BatchNodes, read: Callable[[NodeAndNetwork], Awaitable[RegisteredBatch]]
+    ) -> None:
+        """`read` gets and verifies the registration at one node."""
+        self._nodes, self._read = nodes, read
+        self._shown: list[RegisteredBatch] = []
+        self._asked: dict[str, None] = {}
+        self._lacking: dict[str, None] = {}
+        self._is_exhausted = False
+        self._cut_off: str | None = None
+        self.stopped: set[bytes] = set()
+        """The hashes of files that a node withholds because of another batch. No further node is asked for them."""
+
+    @property
+    def client(self) -> NodeApi:
+        """The node that has proven the registration."""
+        return self._prover.node.persistent()
+
+    @property
+    def answered(self) -> tuple[str, ...]:
+        """The addresses of the nodes that were used, in order."""
+        return tuple(self._asked)
+
+    async def run(self, fetch: Callable[[], Awaitable[ResultT]]) -> ResultT:
+        """Verify the registration, and call `fetch`. It is called again if its node goes away or turns out to lag."""
+        await self._adopt(*await self._nodes.first(self._read))
+        while True:
+            try:
+                return await fetch()
+            except _NewWithdrawals:
+                continue
+            except UnreachableError as error:
+                if self._is_exhausted:
+                    raise
+                self._nodes.drop(self._prover, error)
+            await self._adopt(*await self._nodes.first(self._read))
+
+    async def _adopt(self, there: NodeAndNetwork, found: RegisteredBatch) -> None:
+        self._prover, self._proven = there, found
+        self._asked[there.node.api] = None
+        self._cut_off = await cut_off_warning(there.node)
+        self._add(found)
+
+    def _add(self, shown: RegisteredBatch) -> None:
+        self._shown.append(shown)
+        further = [other for other in self._shown if _removed(other) - _removed(self._proven)]
+        (self.batch,) = merge_proofs([self._proven], further)
+
+    async def add_earlier_proof(self, folder: Path) -> None:
+        """If the node may lag, keep out what an earlier fetch into `folder` found to be withdrawn or erased.
+
+        Otherwise the node decides alone, because a withdrawal can be undone.
+        """
+        if self._cut_off is None and self._nodes.is_first(self._prover):
+            return
+        for path in (folder / PROOF_FILE, folder / OWN_PROOF):
+            with suppress(ClientError):
+                self._add(await in_thread(ProofReader(trust=self._prover).read_one, path))
+
+    async def gather(self, get: Callable[[NodeApi], Awaitable[Collection[bytes]]]) -> None:
+        """Call `get` with one node after another, until the hashes that it returns as still lacking are none."""
+        has_finished = False
+        async for there in self._nodes.each():
+            try:
+                if not await self._is_usable(there):
+                    continue
+                lacking = set(await get(there.node.persistent())) - self.stopped
+            except UnreachableError as error:
+                self._nodes.drop(there, error)
+                continue
+            has_finished = True
+            if not lacking or not self._nodes.has_more_after(there):
+                break
+            self.stopped |= await _stopped_at(there.node, lacking)
+            if lacking <= self.stopped:
+                break
+            self._lacking[there.node.api] = None
+        if not has_finished:
+            self._is_exhausted = True
+            raise self._nodes.failure()
+
+    async def download(
+        self, digest: bytes, get: Callable[[NodeApi], Awaitable[bytes]]
+    ) -> bytes | ClientError:
+        """Return one file from the first node that has it, or else the last refusal. One that `is_gone` ends the search."""
+        answers: list[bytes | ClientError] = []
+
+        async def ask(client: NodeApi) -> list[bytes]:
+            try:
+                answers.append(await get(client))
+            except (NotFoundError, RefusedError, NotANode) as error:
+                answers.append(error)
+                return [] if is_gone(error) else [digest]
+            return []
+
+        await self.gather(ask)
+        return answers[-1]
+
+    async def _is_usable(self, there: NodeAndNetwork) -> bool:
+        """Return whether a node has the batch on its chain. Raise `_NewWithdrawals` if it knows more than the others."""
+        if there.node.api in self._asked:
+            return True
+        try:
+            is_ahead = (await there.node.status()).height > self._proven.provenance.tip_height
+            found = await self._read(there) if is_ahead else None
+        except NO_ANSWER as error:
+            self._nodes.drop(there, error)
+            return False
+        if found is not None and _removed(found) - _removed(self.batch):
+            await self._adopt(there, found)
+            raise _NewWithdrawals
+        self._asked[there.node.api] = None
+        return True
+
+    def on_wrong_file(self) -> None:
+        """Note that a node has sent a wrong file. The fetch fails then, and turns to no further node."""
+        self._nodes.contact_no_more()
+
+    async def confirm_gone(self, image: BatchMember) -> bool:
+        """Demand the proof of a withdrawal or erasure, so that a node's word alone deletes no file.
+
+        Return False if the current node does not know of it. Raise CheckFailedError if it claims it without a proof.
+        """
+        own = next(part for part in self._proven.parts if part.id == image.part.id)
+        if own.claim.result is Result.WITHDRAWN:
+            return True
+        if image.index not in own.withdrawn and image.index not in own.erased:
+            return False
+        client, store = self.client, self._prover.keeper
+        found = await audit_hash(
+            client, image.record.pixel_hash, trusted=own.provenance.network_id, keeper=store
+        )
+        if not await is_proven_gone(client, replace(image, part=own), found, store):
+            raise CheckFailedError(
+                f"the node says that image {image.stem} was withdrawn or erased, but does not prove it",
+                advice="ask another node",
+            )
+        return True
+
+    def warnings(self) -> list[str]:
+        """Say why further nodes were asked, and what the answer may not know of."""
+        found = [*self._nodes.passed_over(), *(f"the node at {node} lacks files" for node in self._lacking)]
+        if _removed(self.batch) - _removed(self._proven):
+            found.append(
+                f"the node at {self._prover.node.api} does not know of withdrawals or erasures that another node or "
+                "the folder's earlier proof shows, and they were kept"
+            )
+        return found if self._cut_off is None else [*found, self._cut_off]
+
+
+def is_gone(error: ClientError) -> bool:
+    """Return whether a node refused a file because it was withdrawn or erased."""
+    return isinstance(error, NodeRefused) and error.code in _GONE
+
+
+def _removed(batch: RegisteredBatch) -> set[tuple[bytes, int | None]]:
+    """Return what is withdrawn or erased, as pairs of a part's id and a position. None stands for the whole part."""
+    images = {(part.id, index) for part in batch.parts for index in part.withdrawn | part.erased}
+    return {*images, *((part.id, None) for part in batch.parts if part.claim.result is Result.WITHDRAWN)}
+
+
+async def _stopped_at(client: NodeApi, digests: Collection[bytes]) -> set[bytes]:
+    """Return those of the files that a node calls withdrawn or erased."""
+    asked = list(digests)
+    with suppress(ClientError):
+        states = await client.find(asked)
+        return {digest for digest, found in zip(asked, states, strict=False) if found.file_state in _GONE}
+    return set()
