@@ -511,6 +511,7 @@ class Node:
             headers_checked=behind.checked_height,
             relay=sync.counts,
             missing_files=None if self.hub.images.upkeep is None else self.hub.images.upkeep.missing_files,
+            data_sets=None if self.hub.images.upkeep is None else self.hub.images.upkeep.data_sets,
             mining=self.miner is not None,
             may_mine=self.miner is None or not self.miner.is_barred,
             mining_waits=self._catch_up.is_waiting,

@@ -396,9 +396,11 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None
     Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
     proofs from them, or switch to a branch that would replace them.
     """
+    from facechain.node.maintenance.prune import check_not_a_mirror
     from facechain.node.maintenance.prune import prune as drop
     from facechain.node.settings.config import NodeConfig
 
+    check_not_a_mirror(data_dir)
     if keep < NodeConfig().max_reorg:
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
     with bars() as progress:

@@ -72,6 +72,8 @@ def status_problems(content: dict[str, Any]) -> list[tuple[str, str]]:
 
 
 def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
+    from facechain.node.maintenance.doctor_set_checks import set_rows
+
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
     if content.get("stale_tip") and not sync["syncing"]:
@@ -92,7 +94,8 @@ def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
             "waiting",
             f"{pool['statements']} statement{'s' * (pool['statements'] != 1)}, {pool['bytes']} bytes",
         ),
-        ("published files", "not counted" if missing is None else f"{missing['count']:,} missing"),
+        ("published images", "not counted" if missing is None else f"{missing['count']:,} missing"),
+        *set_rows(content.get("data_sets")),
         ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
         *([] if witness is None else [("witness", f"{witness['state']}: {witness['text']}")]),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),

@@ -1,7 +1,7 @@
 """Says which files a batch has attached besides its images, and in which pieces they travel.
 
 The batch's clustering stage records the hash and size of at most one file of each `AttachmentKind`. A file list names
-further attachments. Only the nodes to which the author uploads these files have them.
+further attachments. Only mirrors, and the nodes to which the author uploads these files, have them.
 
 Source: ``docs/formats.md``, section "Attachments".
 """

@@ -167,7 +167,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
         "get_status": record(
-            "stale_tip", "missing_files", "mining_waits",
+            "stale_tip", "missing_files", "data_sets", "mining_waits",
             "sole_producer", "public_url", "mirror_urls", "mined_recent_blocks", "recent_peers", "witness",
             network_id=HEX,
             name=TEXT,
@@ -215,6 +215,12 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             ),
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
+            data_sets=maybe(
+                record(
+                    mirror=FLAG, total=NUMBER, whole=NUMBER, incomplete=NUMBER,
+                    others=some(record(id=HEX, author=HEX, state=TEXT)),
+                )
+            ),
             missing_files=maybe(
                 record(
                     "lost", "lost_labels", "lost_label_batches", "labels_elsewhere_batches", "labels_elsewhere",

@@ -1,11 +1,11 @@
 """Stores the files that authors attach to their batches: published labels, file lists, and the files on those lists.
 
-Each batch has a folder, named by the id of its first part. No route for images and no peer reaches it, and deleting it
+Each batch has a folder, named by the id of its first part. No route for images reaches it, and deleting it
 never affects another batch. A file that several batches have is a hard link, so it takes its space once. The files stay
 on the node's disk even if the images are in a bucket.
 
-No peer has a copy, so the list of uploads notes each file, and a missing or damaged one counts as lost until its
-author sends it again. The class is thread-safe. Calls block, so make them in an executor.
+The list of uploads notes each file, and a missing or damaged one counts as lost until a peer or its author sends it
+again. The class is thread-safe. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -102,18 +102,33 @@ class AttachedFiles:
                 self.size_bytes, self._is_measured = total + max(self.size_bytes - before, 0), True
 
     def survey(self) -> Iterator[None]:
-        """Check every file's hash, and correct the list and the size by the result. It yields after each short step."""
+        """Correct the list and the size by the files that are there. It yields after each short step.
+
+        Only the files that are not listed as intact are hashed. `rehash` checks the others.
+        """
         shared: set[bytes] = set()
         for batch in {*self.batches(), *self._listed.attaching_batches()}:
             for digest in self._known(batch):
                 if not self._listed.is_open:  # the node is stopping
                     return
-                if (yield from _hash_in_steps(self.path(batch, digest), digest, shared)):
-                    self._note(batch, digest, is_lost=False)
-                else:
-                    self.check(batch, digest)
+                if self._listed.is_attachment_lost(batch, digest) is not False or not self.size_of(
+                    batch, digest
+                ):
+                    yield from (None for _ in self._check_in_steps(batch, digest, shared))
                 yield
         yield from self.measure()
+
+    def rehash(self, first: int) -> Iterator[int]:
+        """Check the listed files whose hashes start with the byte `first`. Yield the bytes that each step has read."""
+        shared: set[bytes] = set()
+        for batch, digest in self._listed.attachments_starting_with(first):
+            yield from self._check_in_steps(batch, digest, shared)
+
+    def _check_in_steps(self, batch: bytes, digest: bytes, shared: set[bytes]) -> Iterator[int]:
+        if (yield from _hash_in_steps(self.path(batch, digest), digest, shared)):
+            self._note(batch, digest, is_lost=False)
+        else:
+            self.check(batch, digest)
 
     def _known(self, batch: bytes) -> Iterator[bytes]:
         yield from self._listed.attachments_of(batch)
@@ -132,7 +147,7 @@ class AttachedFiles:
             if was_lost == is_lost or (was_lost is None and not self.path(batch, digest).exists()):
                 return
             if is_lost and not self._listed.has_lost_attachments(batch):
-                text = "labels or attachments of batch %s are lost or damaged; to put them back, run `facechain submit --batch COPY --upload-only`"
+                text = "labels or attachments of batch %s are lost or damaged; if no peer has them, run `facechain submit --batch COPY --upload-only`"
                 _log.warning(text, batch.hex())
             self._listed.note_attachments(batch, (digest,), is_lost=is_lost)
             self.changes += 1
@@ -144,6 +159,12 @@ class AttachedFiles:
     def has(self, batch: bytes, digest: bytes) -> bool:
         """Return whether a batch's file is there, and is not known to be damaged."""
         return self.size_of(batch, digest) > 0 and not self._listed.is_attachment_lost(batch, digest)
+
+    def holds(self, batch: bytes, file: RecordedFile) -> bool:
+        """Do what `has` does, and also compare the size. An empty file is never stored, and always counts as there."""
+        if not file.size_bytes:
+            return True
+        return self.size_of(batch, file.digest) == file.size_bytes and self.has(batch, file.digest)
 
     def is_image(self, batch: bytes, digest: bytes) -> bool:
         """Return whether a file, or its unfinished upload, is there and begins as an image."""
@@ -204,7 +225,16 @@ class AttachedFiles:
 
     def received_bytes(self, batch: bytes, file: RecordedFile) -> int:
         """Return the offset at which an interrupted upload continues."""
-        return max(min(_size(self._partial(batch, file.digest)), file.size_bytes - 1), 0)
+        return max(min(self.unfinished_bytes(batch, file.digest), file.size_bytes - 1), 0)
+
+    def unfinished_bytes(self, batch: bytes, digest: bytes) -> int:
+        """Return how much has arrived of a file that comes in pieces."""
+        return _size(self._partial(batch, digest))
+
+    def remove_unfinished(self, batch: bytes, digest: bytes) -> None:
+        """Delete the pieces that have arrived of a file."""
+        with self._assembling, self._lock:
+            self._unlink(self._partial(batch, digest))
 
     def add_piece(self, batch: bytes, file: RecordedFile, offset: int, data: bytes) -> None:
         """Store a piece at an offset up to `received_bytes`. The last one completes the file, or raises WrongContentError."""
@@ -332,7 +362,7 @@ def has_hash(path: Path, digest: bytes) -> bool:
         return False
 
 
-def _hash_in_steps(path: Path, digest: bytes, shared: set[bytes]) -> Generator[None, None, bool]:
+def _hash_in_steps(path: Path, digest: bytes, shared: set[bytes]) -> Generator[int, None, bool]:
     """Do what `has_hash` does. `shared` remembers the large intact files, so that their other links are not read."""
     state = hashlib.sha256()
     with suppress(OSError), path.open("rb", buffering=0) as file:
@@ -341,7 +371,7 @@ def _hash_in_steps(path: Path, digest: bytes, shared: set[bytes]) -> Generator[N
             return True
         for piece in pieces_of(file):
             state.update(piece)
-            yield
+            yield len(piece)
         if state.digest() == digest and file.tell() > PIECE_BYTES:
             shared.add(key)
     return state.digest() == digest

@@ -15,11 +15,14 @@ from facechain.consensus.payloads import Stage
 from facechain.consensus.statement import BatchHeader, Statement
 from facechain.consensus.withhold_or_erase_requests import Erasure, FileState, Publication
 from facechain.media.dataset.attachments import (
+    ATTACHMENT_BYTES_MAX,
     ATTACHMENTS_RECORD,
     AttachmentKind,
     RecordedFile,
     recorded_files,
 )
+from facechain.media.dataset.file_list import LIST_BYTES_MAX
+from facechain.media.dataset.published_labels import FILE_BYTES_MAX
 from facechain.node.index.chain_index import ChainReader
 from facechain.node.proofs.file_serving_status import CLAIMS_MAX, BatchChoice, FileStates, FileStatus
 from facechain.node.proofs.key_successors import with_successors
@@ -78,6 +81,12 @@ class AttachingBatch:
         if all(is_any_withdrawn(chain, (part,)) for part in self.parts):
             return FileState.WITHDRAWN
         return None
+
+
+def recorded_bytes_max(kind: AttachmentKind) -> int:
+    """Return the size of the largest file of this kind that a node stores."""
+    limits = {AttachmentKind.LABELS: FILE_BYTES_MAX, AttachmentKind.FILE_LIST: LIST_BYTES_MAX}
+    return limits.get(kind, ATTACHMENT_BYTES_MAX)
 
 
 def withholds_image(status: FileStatus | None) -> bool:

@@ -6,14 +6,17 @@ make them in an executor.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Body
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement
+from facechain.media.pixels.frames import check_image
 from facechain.node.index.chain_index import ChainReader
+from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.proofs.related_statements import RelatedStatements
 
 
@@ -88,3 +91,24 @@ def _withdrawn(chain: ChainReader, state: StateView, batch: bytes, files: list[b
         return files
     records = RelatedStatements(chain).withdrawals(batch)
     return [files[record] for record in records if record is not None and record < len(files)]
+
+
+def acceptable_images(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
+    """Return those of the downloaded `files` that are fit to keep.
+
+    Anyone can register the hash of arbitrary bytes, so a file must be a valid image or be encrypted. A file
+    whose hash is in `private` must be encrypted.
+    """
+    return {
+        digest: data
+        for digest, data in files.items()
+        if is_encrypted_image(data) or (digest not in private and _is_image(data))
+    }
+
+
+def _is_image(data: bytes) -> bool:
+    try:
+        check_image(data)
+    except ConsensusError:
+        return False
+    return True

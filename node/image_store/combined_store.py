@@ -8,12 +8,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
+from facechain.node.keys.keystore import Keystore, KeystoreError
+
 from .comparison_thumbnails import References
 from .fetched_cache import FetchedImages
+from .mirror_policy import MirrorPolicy
 from .operator_hidden import HiddenImages
 from .recent_files import RecentFiles
 from .s3_files import BucketFiles
@@ -39,6 +43,7 @@ class ImageFolders:
     """Callbacks that discard data derived from erased files. They run in a worker thread."""
     keys: Path | None = None
     """The folder of the data directory's keys. This node is expected to have the labels that they publish."""
+    policy: MirrorPolicy = field(default_factory=MirrorPolicy)
 
     @classmethod
     def at(
@@ -49,6 +54,7 @@ class ImageFolders:
         hidden: Path | None = None,
         remote: BucketFiles | None = None,
         upload_list: Path | None = None,
+        policy: MirrorPolicy | None = None,
     ) -> Self:
         """Create the object for the image folders under `root`, without touching the disk.
 
@@ -56,12 +62,24 @@ class ImageFolders:
         images hidden by the operator. `remote` is the S3 bucket for uploads, if any. `upload_list` is the file
         that lists the uploads.
         """
-        fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
+        policy = policy or MirrorPolicy()
+        fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes, evicts=not policy.is_mirror)
         return cls(
             uploaded=UploadedFiles(root, remote, list_file=upload_list),
             fetched=fetched,
             hidden=HiddenImages(hidden),
+            policy=policy,
         )
+
+    def own_keys(self) -> set[bytes]:
+        """Return the public keys in the data directory."""
+        found: set[bytes] = set()
+        if self.keys is not None:
+            store = Keystore(self.keys)
+            for name in store.names():
+                with suppress(KeystoreError, OSError):
+                    found.add(store.info(name).public)
+        return found
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return an image, or its first `size` bytes. Return None if it is missing or hidden."""

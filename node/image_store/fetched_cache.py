@@ -1,12 +1,14 @@
 """Caches images fetched from peers in a folder with a quota, evicting those of the oldest blocks first.
 
-The cache also shrinks when the disk fills up, because the chain needs the space more. Each file's
+The cache also shrinks when the disk fills up, because the chain needs the space more. A mirror's cache never evicts,
+and takes no more files instead. Each file's
 modification time is set to its block's time, so no other index is needed after a restart. Calls do file I/O,
 so make them in an executor.
 """
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
 from collections import Counter
@@ -30,15 +32,20 @@ SPARE_SHARE: Final = 1 / 16
 This makes evictions rare, which matters because each one scans all files to find the oldest.
 """
 
+_log = logging.getLogger(__name__)
+
 
 class FetchedImages:
     """A thread-safe disk cache of images fetched from peers. Call `count_files` before using it."""
 
-    def __init__(self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES) -> None:
+    def __init__(
+        self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES, evicts: bool = True
+    ) -> None:
         """Cache image files in the folder `root`, using at most `quota_bytes`. A quota of 0 disables the cache."""
         self._files = HashedFiles(root, on_damaged=lambda digest: self.remove((digest,)))
         self._quota_bytes = quota_bytes
         self._free_disk_bytes = free_disk_bytes
+        self._evicts = evicts
         self._lock = Lock()
         self._oldest_s = 0
         """A lower bound on the modification times of the cached files, in Unix seconds."""
@@ -66,6 +73,10 @@ class FetchedImages:
         """Yield the hashes of all cached files."""
         return self._files.digests()
 
+    def section(self, first: int) -> list[bytes]:
+        """Return the hashes of the cached files that start with the byte `first`."""
+        return self._files.section(first)
+
     def count_files(self) -> None:
         """Scan the folder to initialise the file count, total size and oldest time.
 
@@ -77,7 +88,13 @@ class FetchedImages:
     def fit(self) -> None:
         """Evict the oldest files if the cache exceeds its quota or the disk is nearly full."""
         with self._lock:
+            before = self.count
             self._fit(0, None)
+            if self.count < before and self._allowed() < self._quota_bytes:
+                _log.warning(
+                    "the disk is nearly full, so %d cached images were deleted; a node with --mirror keeps its files",
+                    before - self.count,
+                )
 
     def keep(self, images: Mapping[bytes, bytes], time_s: int) -> bool:
         """Cache images from a block with the Unix time `time_s`, evicting older ones. Return False if they do not fit.
@@ -121,7 +138,7 @@ class FetchedImages:
         """
         with self._lock:
             allowed = self._allowed()
-            return allowed > 0 and (self.size_bytes < allowed or time_s > self._oldest_s)
+            return allowed > 0 and (self.size_bytes < allowed or (self._evicts and time_s > self._oldest_s))
 
     def is_full(self) -> bool:
         """Return whether the cache has no more room than an eviction leaves, so that it may lack older files."""
@@ -152,6 +169,8 @@ class FetchedImages:
         allowed = self._allowed()
         if self.size_bytes + needed <= allowed:
             return True
+        if not self._evicts:
+            return False
         if time_s is not None and (needed > allowed or time_s <= self._oldest_s):
             return False
         self._drop_oldest(max(allowed - needed - int(max(allowed, 0) * SPARE_SHARE), 0), time_s)

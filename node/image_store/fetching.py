@@ -20,11 +20,9 @@ from facechain.consensus.block import Block
 from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.payloads import Retract
 from facechain.consensus.statement import Statement
-from facechain.media.pixels.frames import check_image
 from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.chain.tip_change_types import ChainUpdate
 from facechain.node.index.lazy_block import blocks_in_memory
-from facechain.node.keys.image_encryption import is_encrypted_image
 from facechain.node.mempool import Drop
 from facechain.node.store.errors import StoreError
 from facechain.node.sync.actions import Action, PeerId
@@ -33,6 +31,7 @@ from facechain.node.sync.image_fetch_schedule import PENDING_RETRIES_MAX, ImageF
 from facechain.node.sync.request_timeouts import ReplyClock
 from facechain.node.wire.messages import Files, HeldFiles
 
+from .block_images import acceptable_images
 from .combined_store import ImageFolders
 from .find_missing_images import MissingImages
 from .on_demand import FetchBusy, OnDemandFetcher
@@ -97,12 +96,21 @@ class ImageFetcher:
         """New proposals and approvals. If they reinstate images, those are fetched again."""
         self._disconnected: list[Block] = []
         """The blocks that a reorganisation removed from the chain, and whose cached images have yet to be deleted."""
+        self._old_peers: set[PeerId] = set()
+        """The peers of wire version 4. A mirror gets their images through the cache."""
+        self.on_cached: Callable[[], None] = lambda: None
+        """Called on a mirror when the cache has new files."""
         runner.moved.subscribe(self._on_update)
 
     # Events.
 
-    def on_connected(self, peer: PeerId) -> None:
-        """Use a new peer as a source of images."""
+    def on_connected(self, peer: PeerId, *, has_sets: bool = False) -> None:
+        """Use a new peer as a source of images. `has_sets` says whether it speaks wire version 5."""
+        if self._folders.policy.is_mirror and not has_sets:
+            if not self._old_peers:
+                self._missing.leaves_mirrored = False
+                self._schedule_all_blocks()
+            self._old_peers.add(peer)
         self.on_demand.connected_at = time.monotonic()
         self._fetch.on_connected(peer)
         self._agenda.on_peer(time.monotonic())
@@ -110,6 +118,8 @@ class ImageFetcher:
 
     def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
         """Forget a peer, and request its outstanding files from others."""
+        self._old_peers.discard(peer)
+        self._missing.leaves_mirrored = self._folders.policy.is_mirror and not self._old_peers
         self._wake.set()
         return self._fetch.on_disconnected(peer, time.monotonic())
 
@@ -326,7 +336,7 @@ class ImageFetcher:
             self._wake.set()
 
     async def _keep(self, delivery: FileDelivery) -> None:
-        images = await asyncio.to_thread(_images_of, delivery.files, delivery.wanted.private)
+        images = await asyncio.to_thread(acceptable_images, delivery.files, delivery.wanted.private)
         # Check again, since a file may have been erased or withdrawn while it was in transit.
         allowed = await asyncio.to_thread(self._missing.allowed, images)
         wanted_still = {digest: images[digest] for digest in allowed}
@@ -339,6 +349,8 @@ class ImageFetcher:
         finally:  # a caller gets its file even if the disk fails
             for digest in delivery.files:
                 self._answer(digest, wanted_still.get(digest))
+        if wanted_still and self._folders.policy.is_mirror:
+            self.on_cached()
         if not fits and not delivery.wanted.is_single:
             self._forget(delivery.wanted)
 
@@ -351,24 +363,3 @@ class ImageFetcher:
             for digest, data in others.items():
                 self._folders.recent.add(digest, data)
         return fits
-
-
-def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
-    """Return those of the downloaded `files` that are fit to keep.
-
-    Anyone can register the hash of arbitrary bytes, so a file must be a valid image or be encrypted. A file
-    whose hash is in `private` must be encrypted.
-    """
-    return {
-        digest: data
-        for digest, data in files.items()
-        if is_encrypted_image(data) or (digest not in private and _is_image(data))
-    }
-
-
-def _is_image(data: bytes) -> bool:
-    try:
-        check_image(data)
-    except ConsensusError:
-        return False
-    return True

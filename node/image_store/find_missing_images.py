@@ -55,6 +55,8 @@ class MissingImages:
         self._refused: dict[bytes, None] = {}
         self._recipes = PortraitRecipes()
         self.portrait_searches = PortraitSearches()
+        self.leaves_mirrored = folders.policy.is_mirror
+        """Whether the images of mirrored sets are left out of a block's downloads, because the mirror fetches them."""
 
     def refuse(self, digest: bytes) -> None:
         """Remember not to fetch this file again, because it is not an acceptable image."""
@@ -69,13 +71,19 @@ class MissingImages:
                 return ()
             images = images_at(chain, StateView(chain.reader), height)
             portraits = self._spare_portraits(chain, height)
+            mirrored = self._mirrored(chain, height) if self.leaves_mirrored else set()
         if images is None:
             return ()
         if self.portrait_searches.is_given_up(height, time.monotonic()):
-            return self._missing(images, skipped=portraits)
-        found = self._missing(images)
+            return self._missing(images, skipped=portraits | mirrored)
+        found = self._missing(images, skipped=mirrored)
         has_portraits = any(not portraits.isdisjoint(wanted.missing.values()) for wanted in found)
         return tuple(replace(wanted, has_portraits=has_portraits) for wanted in found)
+
+    def _mirrored(self, chain: ChainReader, height: int) -> set[bytes]:
+        is_kept = self._folders.policy.kept_authors(chain)
+        kept = (item for item in chain.statements_at(height) if item is not None and is_kept(item.author))
+        return {digest for item in kept for digest in batch_files(item)}
 
     def _spare_portraits(self, chain: ChainReader, height: int) -> set[bytes]:
         """Return the files of a block that this node can do without: public portraits that it has not lost."""

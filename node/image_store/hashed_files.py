@@ -129,6 +129,10 @@ class HashedFiles:
         for first in range(256):
             yield from self.written_before(math.inf, first=first)
 
+    def section(self, first: int) -> list[bytes]:
+        """Return the hashes of the files in this folder that start with the byte `first`."""
+        return HashedFiles.written_before(self, math.inf, first=first)
+
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
         """Write a file atomically but without fsync, with the modification time `time_s` (Unix seconds) if given."""
         path = self.path(digest)

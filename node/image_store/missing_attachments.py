@@ -1,24 +1,21 @@
 """Finds the batches on the chain whose published labels, file list or attachments this node lacks.
 
-Peers do not pass these on, so a node normally lacks those that were uploaded elsewhere. They count as lost if the
-list of uploads has them. After a restore that list is as old as the backup, so a file that a stage records also counts
-if its author publishes through this node: its key is in the data directory, or it has uploaded others. Calls read the
-store, so make them in an executor.
+Only a mirror fetches these from its peers, so another node normally lacks those that were uploaded elsewhere. They count
+as lost if the list of uploads has them. After a restore that list is as old as the backup, so a file that a stage records
+also counts if its author publishes through this node: its key is in the data directory, or it has uploaded others.
+A mirror makes no such guess, and `sets.holdings` reports what it lacks. Calls read the store, so make them in an executor.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 
 from facechain.media.dataset.attachments import AttachmentKind
 from facechain.media.dataset.given_up import given_up_marker
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.index.batch_groups import GroupIndex
 from facechain.node.index.chain_index import ChainReader
-from facechain.node.keys.keystore import Keystore, KeystoreError
 from facechain.node.proofs.file_serving_status import FileStates
 
 from .attachment_status import AttachingBatch
@@ -51,22 +48,27 @@ class MissingAttachments:
         """Yield the batches whose lost or damaged files this node would serve, one or none in each step."""
         with self._chain.snapshot() as chain:
             heights = sorted({place.height for place in chain.batch_places()})
+            is_mirrored = self._folders.policy.kept_authors(chain)
         batches: list[RecordedUpload] = []
         while heights:
             batches += self._take_recorded(heights)
             yield []
         uploaded = self._folders.uploaded
         listed = set(uploaded.listed.attaching_batches())
-        authors = _public_keys(self._folders.keys) | {item.author for item in batches if item.id in listed}
+        uploaders = {item.author for item in batches if item.id in listed and not is_mirrored(item.author)}
+        authors = self._folders.own_keys() | uploaders
         elsewhere = []
         for item in batches:
             has_gaps = item.kind is AttachmentKind.FILE_LIST and uploaded.listed.has_lost_attachments(item.id)
             if not has_gaps and uploaded.attached.has(item.id, item.file_hash):
                 continue
-            is_missed = self._would_serve(item, each_image=item.author in authors)
-            if is_missed and item.author not in authors:
+            is_expected = item.author in authors or uploaded.listed.has_lost_attachments(item.id)
+            if not is_expected and is_mirrored(item.author):
+                continue
+            is_missed = self._would_serve(item, each_image=is_expected)
+            if is_missed and not is_expected:
                 elsewhere.append(item.id)
-            yield [item] if is_missed and item.author in authors else []
+            yield [item] if is_missed and is_expected else []
         self.elsewhere = elsewhere
 
     def _take_recorded(self, heights: list[int]) -> list[RecordedUpload]:
@@ -100,13 +102,3 @@ class MissingAttachments:
                 is_erased = any(map(chain.erasures_of, found.parts))
                 return not (is_erased or is_any_withdrawn(chain, (*found.parts, found.header.clustering)))
             return found is not None and found.why_gone(chain, self._states, batch.kind) is None
-
-
-def _public_keys(folder: Path | None) -> set[bytes]:
-    found: set[bytes] = set()
-    if folder is not None:
-        keys = Keystore(folder)
-        for name in keys.names():
-            with suppress(KeystoreError, OSError):
-                found.add(keys.info(name).public)
-    return found

@@ -27,6 +27,10 @@ from .combined_store import ImageFolders
 from .fetching import ImageFetcher
 from .find_missing_images import MissingImages
 from .missing_attachments import MissingAttachments
+from .rehashing import BYTES_PER_SECOND, STEP_BYTES, rehash
+from .sets.catalogue import PublishedSet, SetCatalogue
+from .sets.holdings import FileCounts, SetHoldings, SetState, count_files
+from .sets.mirror import SetMirror
 
 T = TypeVar("T")
 
@@ -41,7 +45,11 @@ EXAMPLES_MAX: Final = 3
 SURVEY_STEP_SECONDS: Final = 0.05
 """The survey of the uploads works for so long at a time. A stopping node waits for that."""
 SURVEY_IDLE_FACTOR: Final = 100
-"""The next survey waits this many times as long as the last one took."""
+"""The next survey, or the next check of all hashes, waits this many times as long as the last one took."""
+REHASH_DELAY_SECONDS: Final = 10.0
+"""The check of all hashes leaves a starting node this long to connect to its peers, which have the good copies."""
+LONGEST_PAUSE_SECONDS: Final = 30 * 86_400.0
+"""Even on a very large node, no work pauses for longer."""
 RECOVERED_AT_ONCE: Final = 4
 """Most lost uploads that are asked for singly at a time, which leaves most searches to visitors."""
 
@@ -64,7 +72,7 @@ class MissingFiles:
     lost: int = 0
     """Number of uploads that have vanished from this node and are not back yet, encrypted ones included."""
     lost_labels: int = 0
-    """How many of those are batches with missing or damaged labels or attachments, which no peer has."""
+    """How many of those are batches with missing or damaged labels or attachments."""
     lost_label_batches: tuple[str, ...] = ()
     """The ids of a few of their batches."""
     labels_elsewhere: int = 0
@@ -74,10 +82,13 @@ class MissingFiles:
 
 
 class ImageUpkeep:
-    """Keeps `missing_files` current and repairs the uploads. `run` works until it is cancelled."""
+    """Keeps `missing_files` and `data_sets` current, and repairs the uploads. `run` works until it is cancelled."""
 
-    def __init__(self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher) -> None:
-        self._folders, self._fetcher = folders, fetcher
+    def __init__(
+        self, runner: ChainRunner, folders: ImageFolders, fetcher: ImageFetcher, mirror: SetMirror
+    ) -> None:
+        self._folders, self._fetcher, self._mirror = folders, fetcher, mirror
+        self._catalogue, self._counting_sets = SetCatalogue(runner.chain), asyncio.Lock()
         self._missing = MissingImages(runner.chain, folders)
         self._attachments = MissingAttachments(runner.chain, folders)
         self._chain_changes = 0
@@ -86,6 +97,7 @@ class ImageUpkeep:
         self._logged_damaged: set[bytes] = set()
         self.missing_files: MissingFiles | None = None
         """The latest count, or None until the first is complete."""
+        self.data_sets: SetHoldings | None = None
         runner.moved.subscribe(self._on_update)
 
     def _on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
@@ -93,29 +105,68 @@ class ImageUpkeep:
         self._chain_changes += len(update.disconnected) + len(update.connected) - empty
 
     async def run(self) -> None:
-        uploaded, fetched, on_demand = self._folders.uploaded, self._folders.fetched, self._fetcher.on_demand
+        uploaded, on_demand = self._folders.uploaded, self._fetcher.on_demand
         async with asyncio.TaskGroup() as tasks:
             repairs = _repeat(self.repair, lambda: (len(uploaded.damaged.digests), on_demand.connected_at))
             tasks.create_task(repairs, name="repair uploads")
             surveys = _repeat(self.survey, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
             tasks.create_task(surveys, name="survey uploads")
+            tasks.create_task(self._keep_rehashing(), name="rehash files")
             recoveries = _repeat(self.recover, lambda: (uploaded.listed.lost_count, on_demand.connected_at))
             tasks.create_task(recoveries, name="recover uploads")
-            await _repeat(
-                self.count,
-                lambda: (
-                    self._chain_changes,
-                    (uploaded.count, uploaded.listed.lost_count, uploaded.attached.changes, fetched.count),
-                    (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
-                    len(on_demand.unavailable),
-                ),
-            )
+            sets = _repeat(self.count_sets, lambda: (self._changes(), self._mirror.changes))
+            tasks.create_task(sets, name="count sets")
+            await _repeat(self.count, lambda: (self._changes(), len(on_demand.unavailable)))
+
+    async def _keep_rehashing(self) -> None:
+        await asyncio.sleep(REHASH_DELAY_SECONDS)
+        await _repeat(self.rehash, lambda: True, idle_factor=SURVEY_IDLE_FACTOR)
+
+    def _changes(self) -> object:
+        """Return a value that differs whenever the chain's statements or the stored files have changed."""
+        uploaded = self._folders.uploaded
+        return (
+            self._chain_changes,
+            (
+                uploaded.count,
+                uploaded.listed.lost_count,
+                uploaded.attached.changes,
+                self._folders.fetched.count,
+            ),
+            (uploaded.attached.size_bytes, len(uploaded.damaged.digests)),
+        )
 
     async def survey(self) -> None:
-        """Compare the list of uploads with the files, and check the attached files."""
+        """Compare the list of uploads with the files."""
         steps = itertools.chain(self._folders.uploaded.survey(), self._folders.uploaded.attached.survey())
         while await asyncio.to_thread(_advance, steps):
             pass
+
+    async def rehash(self) -> None:
+        """Check the hash of every stored file once, within the budget of the module `rehashing`."""
+        steps = rehash(self._folders)
+        while cost := await asyncio.to_thread(_spend, steps):  # noqa: ASYNC110 - it rests, and waits for nothing
+            await asyncio.sleep(cost / BYTES_PER_SECOND)
+
+    async def count_sets(self) -> SetHoldings:
+        """Count the sets that are whole here, and have the mirror complete or repair the others."""
+        states: list[tuple[PublishedSet, SetState]] = []
+        async with self._counting_sets:
+            async for found in _with_rests(self._compared_sets()):
+                for item, counts in found:
+                    if counts.needs_attempt:
+                        self._mirror.want(item)
+                    if (state := counts.state(self._mirror.obstacle(item.id))) is not None:
+                        states.append((item, state))
+        self.data_sets = SetHoldings.of(states, mirror=self._folders.policy.is_mirror)
+        return self.data_sets
+
+    def _compared_sets(self) -> Iterator[list[tuple[PublishedSet, FileCounts]]]:
+        """Compare each set with the disk, newest first. Yield one result or none in each step."""
+        yield from ([] for _ in self._catalogue.refresh())
+        for item in reversed(self._catalogue.sets.values()):
+            for counts in count_files(self._mirror.contents, item.id):
+                yield [] if counts is None else [(item, counts)]
 
     async def recover(self) -> None:
         """Try once to get each lost upload back. Unlike the search by blocks, this needs no room in the cache."""
@@ -202,6 +253,16 @@ def _advance(steps: Iterator[None]) -> bool:
     return any(time.monotonic() > until for _ in steps)
 
 
+def _spend(costs: Iterator[int]) -> int:
+    """Take steps until they have cost `STEP_BYTES`, and return their cost. It is 0 if none was left."""
+    spent = 0
+    for cost in costs:
+        spent += cost
+        if spent >= STEP_BYTES:
+            break
+    return spent
+
+
 async def _with_rests(steps: Iterator[T]) -> AsyncIterator[T]:
     """Take each step in a thread, and rest in proportion to its processor time."""
 
@@ -228,5 +289,7 @@ async def _repeat(
                 await work()
             except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
                 _log.warning("the image files could not be checked: %r", error)
-            due = begun + REPEAT_SECONDS + idle_factor * (time.monotonic() - begun)
+            due = (
+                begun + REPEAT_SECONDS + min(idle_factor * (time.monotonic() - begun), LONGEST_PAUSE_SECONDS)
+            )
         await asyncio.sleep(POLL_SECONDS)

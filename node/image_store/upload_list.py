@@ -46,6 +46,7 @@ CREATE INDEX IF NOT EXISTS attachments_by_digest ON attachments (digest);
 CREATE INDEX IF NOT EXISTS lost_attachments ON attachments (batch) WHERE is_lost;
 INSERT OR REPLACE INTO attachments SELECT * FROM labels;
 DELETE FROM labels WHERE batch IS NOT NULL;
+CREATE TABLE IF NOT EXISTS rehashing_1 (id INTEGER PRIMARY KEY, section INTEGER NOT NULL);
 """
 """Release 0.8.0 has only `labels`, which it fills again by itself. It ignores other tables, so the version stays."""
 # Without recursive triggers, a row that INSERT OR REPLACE deletes would stay in the totals.
@@ -175,6 +176,18 @@ class UploadList:
         while rows := self._rows(query, batch, last, ROWS_PER_STEP):
             yield from (row[0] for row in rows)
             last = rows[-1][0]
+
+    def attachments_starting_with(self, first: int) -> list[tuple[bytes, bytes]]:
+        """Return the batch's id and the hash of each attached file whose hash starts with the byte `first`."""
+        query = "SELECT batch, digest FROM attachments WHERE digest BETWEEN ? AND ?"
+        return self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32)
+
+    def rehash_section(self) -> int:
+        """Return the first byte of the hashes at which the regular check of all files continues."""
+        return next((int(row[0]) for row in self._rows("SELECT section FROM rehashing_1")), 0)
+
+    def note_rehash_section(self, first: int) -> None:
+        self._change("INSERT OR REPLACE INTO rehashing_1 VALUES (0, ?)", [(first,)])
 
     def attaching_batches(self) -> list[bytes]:
         """Return the ids of the batches that have attached files."""

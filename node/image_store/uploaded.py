@@ -168,6 +168,11 @@ class UploadedFiles(HashedFiles):
                     self.listed.add(digest, Location.LOST)
             self.listed.save()
 
+    @property
+    def is_surveyed(self) -> bool:
+        """Whether the files have been surveyed since the start, so that `size_bytes` counts all of them."""
+        return self._surveyed.is_set()
+
     def wait_for_totals(self) -> None:
         """Wait a little for the first survey, if the totals are unknown without it."""
         if not self.listed.is_complete:

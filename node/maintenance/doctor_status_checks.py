@@ -8,8 +8,9 @@ from typing import Any, Final
 from facechain.media.dataset.given_up import given_up_marker
 
 from .doctor_checks import DoctorFinding, good, warning
+from .doctor_set_checks import PUT_BACK, examine_sets
 
-RESTORE_ADVICE: Final = "restore a backup or have their author submit them again"
+RESTORE_ADVICE: Final = f"restore a backup, or {PUT_BACK}"
 
 
 def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
@@ -18,9 +19,12 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
         yield warning("mining", waits["reason"], waits["cure"])
     elif stale := status.get("stale_tip"):
         yield warning("chain", stale["reason"], stale["cure"])
+    sets = status.get("data_sets") or {}
+    yield from examine_sets(sets)
     if missing := status.get("missing_files"):
-        yield _published_files(missing)
-        yield from _labels(missing, mines_alone=bool(status.get("mined_recent_blocks")))
+        if not sets.get("mirror"):  # a mirror reports its sets instead, since some files were never uploaded
+            yield _published_files(missing, sets)
+        yield from _labels(missing, mines_alone=bool(status.get("mined_recent_blocks")), has_sets=bool(sets))
         if lost := missing.get("lost", 0) - missing.get("lost_labels", 0):
             yield warning(
                 "lost uploads",
@@ -37,8 +41,11 @@ def examine_status(status: Mapping[str, Any]) -> Iterator[DoctorFinding]:
             )
 
 
-def _labels(missing: Mapping[str, Any], *, mines_alone: bool) -> Iterator[DoctorFinding]:
-    """Report missing labels. A node that mines alone is probably the one to which every author submits."""
+def _labels(missing: Mapping[str, Any], *, mines_alone: bool, has_sets: bool) -> Iterator[DoctorFinding]:
+    """Report missing labels. A node that mines alone is probably the one to which every author submits.
+
+    With `has_sets`, the finding on data sets has already named the batches that this node need not have.
+    """
     if lost := missing.get("lost_labels"):
         batches = missing["lost_label_batches"]
         found = f"this node's attachments or published labels are lost or damaged for {lost:,} of its batches, such as {', '.join(batches)}"
@@ -49,30 +56,33 @@ def _labels(missing: Mapping[str, Any], *, mines_alone: bool) -> Iterator[Doctor
             f"this node lacks the attachments or the labels of {others:,} of other authors' batches, such as {', '.join(batches)}; "
             "they were uploaded to another node, or lost in a restore"
         )
-        yield warning("labels", found, _labels_cure(batches[0])) if mines_alone else good("labels", found)
+        if mines_alone:
+            yield warning("labels", found, _labels_cure(batches[0]))
+        elif not has_sets:
+            yield good("labels", found)
 
 
 def _labels_cure(batch: str) -> str:
     return (
-        "peers do not pass them on, so restore a backup, or have their author run `facechain submit --batch FOLDER` "
-        "with its earlier options; "
+        f"start the node with --mirror if a peer has them, {RESTORE_ADVICE}; "
         f"to give up those of the first batch, run: facechain node picture hide {given_up_marker(bytes.fromhex(batch)).hex()}"
     )
 
 
-def _published_files(missing: Mapping[str, Any]) -> DoctorFinding:
+def _published_files(missing: Mapping[str, Any], sets: Mapping[str, Any]) -> DoctorFinding:
     name, found = "published files", f"this node lacks {missing['count']:,} of the published files"
     if not missing["count"]:
-        return good(name, "no image is missing" if missing.get("lost_labels") else "none is missing")
+        lacks_others = missing.get("lost_labels") or missing.get("labels_elsewhere") or sets.get("others")
+        return good(name, "no image is missing" if lacks_others else "none is missing")
     if missing["unavailable"]:
         return warning(
             name,
             f"{found}, and no peer had {missing['unavailable']:,} of them, such as {missing['examples'][0]}",
-            f"add a peer that has them, {RESTORE_ADVICE}; files over 4 MiB are not passed on",
+            f"add a peer that has them, {RESTORE_ADVICE}; a node without --mirror fetches no files over 4 MiB",
         )
     if missing["cache"] == "off":
         return good(name, f"{found}, because fetched_images_mib is 0")
     if missing["cache"] == "full":
-        cure = "it fetches them on demand; to keep them all, raise fetched_images_mib or free disk space"
+        cure = "it fetches them on demand; to keep more, raise fetched_images_mib or free disk space, and to keep all, start it with --mirror"
         return warning(name, f"{found}, and its cache is full", cure)
     return warning(name, found, "it fetches them from its peers; if the number does not fall, add a peer")

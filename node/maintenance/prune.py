@@ -18,13 +18,15 @@ from facechain.node.index.block_store import delete_blocks
 from facechain.node.index.chain_index import BODY_DECODE_BYTES_MAX, payload_rows
 from facechain.node.index.errors import StoreDamaged
 from facechain.node.index.pruned_body import PRUNED_ROWS_KEY, PrunedBody, RowSum
+from facechain.node.settings.config import load_config
+from facechain.node.settings.data_dir import DataDir
 from facechain.node.store.interface import Reader, Store, Writer
 from facechain.node.store.lmdb_file_check import DATA_NAME
 from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.meta_keys import PRUNED_KEY, stored_number
 from facechain.node.store.schema import Table, height_key
 
-from .errors import damage_at
+from .errors import MaintenanceRefused, damage_at
 from .open_store import exclusive_access, require_store
 from .progress import Progress, silent
 from .protocol_versions import check_known_versions
@@ -44,6 +46,16 @@ class Pruning:
     blocks: int
     dropped_bytes: int
     file_bytes: int = 0
+
+
+def check_not_a_mirror(data_dir: DataDir) -> None:
+    """Refuse to prune a mirror, whose readers could no longer fetch or prove the old sets."""
+    named = data_dir.config_file if data_dir.config_file.exists() else None
+    if named is not None and load_config(config_file=named).mirror:
+        raise MaintenanceRefused(
+            f"this node is a mirror, and needs the records of old batches to hand them out; to prune it anyway, "
+            f"remove `mirror` from {named}"
+        )
 
 
 def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress = silent) -> Pruning:

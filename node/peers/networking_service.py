@@ -18,6 +18,7 @@ from random import SystemRandom
 from facechain.node.chain.chain_writer import ChainRunner
 from facechain.node.image_store.combined_store import ImageFolders
 from facechain.node.image_store.comparison_thumbnails import References
+from facechain.node.image_store.mirror_policy import MirrorPolicy
 from facechain.node.image_store.s3_files import BucketFiles
 from facechain.node.image_store.unservable_files import WithheldFiles
 from facechain.node.settings.config import NodeConfig
@@ -179,11 +180,14 @@ class Peering:
 
 def _open_image_folders(config: NodeConfig, runner: ChainRunner) -> ImageFolders:
     """Return the node's image storage, with its reference copies and the list of files that it must not serve."""
+    if config.mirror_authors and not config.mirror:
+        _log.warning("mirror_authors has no effect, because this node is no mirror; set mirror = true")
     folders = ImageFolders.at(
         config.layout.objects,
         fetched_bytes=config.fetched_images_mib * 2**20,
         remote=BucketFiles(config.image_store, config.layout.bucket_index) if config.image_store else None,
         upload_list=config.layout.upload_list,
+        policy=MirrorPolicy.of(config),
     )
     return replace(
         folders,

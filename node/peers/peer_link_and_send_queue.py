@@ -1,6 +1,6 @@
 """Represents one open peer connection and its bounded send queue.
 
-Messages are sent in order, except that image files are sent only when nothing else is queued.
+Messages are sent in order, except that images and other files are sent only when nothing else is queued.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from facechain.node.wire.messages import (
     BodyChunk,
     Files,
     GetFiles,
+    GetSetFiles,
     GetStatements,
     Headers,
     Inventory,
@@ -26,6 +27,7 @@ from facechain.node.wire.messages import (
     Message,
     NotFound,
     Service,
+    SetFiles,
     Statements,
 )
 
@@ -73,9 +75,9 @@ def payload_bytes(message: Message) -> int:
             return sum(map(len, message.sealed_headers))
         case NotFound():
             return sum(map(len, message.hashes))
-        case GetFiles():
+        case GetFiles() | GetSetFiles():
             return sum(map(len, message.files))
-        case Files():
+        case Files() | SetFiles():
             return len(message.data)
     return 0
 
@@ -171,7 +173,7 @@ class PeerLink:
             return True
         if len(self._outbox) + len(self._images) >= OUTBOX_MESSAGES_MAX:
             return False
-        (self._images if isinstance(message, Files) else self._outbox).append(message)
+        (self._images if isinstance(message, Files | SetFiles) else self._outbox).append(message)
         self._outbox_bytes += weight
         self._has_work.set()
         return True

@@ -48,6 +48,7 @@ from .value_types import (
     PEER,
     PEER_PORT,
     PINNED,
+    PUBLIC_KEY,
     PUBLIC_URL,
     URL,
     URLS,
@@ -199,14 +200,29 @@ class NodeConfig:
         whole(*PROTOCOL_VERSIONS),
         "the highest version of the wire protocol that the node uses",
     )
+    mirror: bool = _setting(
+        default=False,
+        kind=FLAG,
+        about="whether to keep every published file for good, as if it had been uploaded to this node",
+    )
+    mirror_authors: tuple[str, ...] = _setting(
+        (),
+        listed(PUBLIC_KEY),
+        "if this list is not empty, `mirror` covers only these keys and their successors",
+    )
+    mirror_peers: tuple[PeerPattern, ...] = _setting(
+        (),
+        listed(PATTERN),
+        "mirrors that get this node's files at full speed, and also if its API is closed to visitors; those in `peers` and `allow` do too",
+    )
     fetched_images_mib: int = _setting(
         1024, whole(0, 2**30), "MiB of images to keep from peers; 0 fetches none"
     )
     uploaded_images_mib: int = _setting(
-        UPLOADED_IMAGES_MIB, whole(0, 2**40), "MiB of uploaded images to keep; more are refused"
+        UPLOADED_IMAGES_MIB, whole(0, 2**40), "MiB of uploaded and mirrored files to keep; more are refused"
     )
     max_image_mib: int = _setting(
-        MAX_HTTP_BODY_BYTES >> 20, whole(1, IMAGE_MIB_MAX), "MiB that one uploaded image may have"
+        MAX_HTTP_BODY_BYTES >> 20, whole(1, IMAGE_MIB_MAX), "MiB that one uploaded or mirrored image may have"
     )
     image_store: str = _setting(
         "", BUCKET, "s3://BUCKET/PREFIX for uploaded images; empty keeps them in the data directory"

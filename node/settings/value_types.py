@@ -358,6 +358,9 @@ PATH_OR_URL: Final = SettingType(expected="a path or a node's URL", read=_path_o
 NETWORK_ID: Final = parsed(
     "a network's id of 64 hex digits", lambda text: text and _exact_hex(text.strip(), HASH_BYTES).hex()
 )
+PUBLIC_KEY: Final = parsed(
+    "a public key of 64 hex digits", lambda text: _exact_hex(text.strip(), HASH_BYTES).hex()
+)
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed(
     "an address, a network or a node key of 64 hex digits", PeerPattern.parse, _pattern_fault

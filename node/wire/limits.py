@@ -51,6 +51,7 @@ SEND_TOTAL_BYTES: Final = 128 << 20
 PACE_SHARE: Final = 0.5
 FILE_PEERS_ASKED: Final = 8
 MAX_FILE_REQUESTS: Final = 4
+MAX_SET_REQUESTS: Final = 12
 FILE_BURST_BYTES: Final = 256 << 20
 FILE_BYTES_PER_SECOND: Final = 1 << 20
 LOWEST_BYTES_PER_SECOND: Final = 4 << 10
@@ -177,10 +178,10 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _protocol("user-agent", MAX_USER_AGENT_BYTES, "bytes", "user agent text of a Hello"),
     _protocol("reason", MAX_REASON_BYTES, "bytes", "reason code of a Disconnect"),
     _protocol("detail", MAX_DETAIL_BYTES, "bytes", "detail text of a Disconnect"),
-    _protocol("file", MAX_FILE_BYTES, "bytes", "one image file"),
+    _protocol("file", MAX_FILE_BYTES, "bytes", "one image file in Files"),
     _protocol("files-listed", MAX_FILES_LISTED, "items", "images covered by one HeldFiles"),
-    _protocol("files-asked", MAX_FILES_ASKED, "items", "images in one GetFiles or Files"),
-    _protocol("file-chunk", MAX_FILE_CHUNK_BYTES, "bytes", "data in one Files"),
+    _protocol("files-asked", MAX_FILES_ASKED, "items", "files in one request or reply"),
+    _protocol("file-chunk", MAX_FILE_CHUNK_BYTES, "bytes", "data in one Files or SetFiles"),
     _policy("orphans", MAX_ORPHANS, "items", "statements waiting for another; oldest evicted first"),
     _policy("orphan-bytes", MAX_ORPHAN_BYTES, "bytes", "total size of orphan statements"),
     _policy("in-flight", MAX_IN_FLIGHT, "items", "unanswered body requests to one peer"),
@@ -234,8 +235,9 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _policy("pace", PACE_SHARE, "share", "of a type's rate that a sender uses itself"),
     _policy("file-peers", FILE_PEERS_ASKED, "connections", "peers that are asked which images they hold"),
     _policy("file-requests", MAX_FILE_REQUESTS, "connections", "peers with an open image request"),
-    _policy("file-burst", FILE_BURST_BYTES, "bytes", "image data served to a peer without delay"),
-    _policy("file-rate", FILE_BYTES_PER_SECOND, "bytes/s", "image data served after the burst"),
+    _policy("set-requests", MAX_SET_REQUESTS, "items", "unanswered GetSetFiles to one peer"),
+    _policy("file-burst", FILE_BURST_BYTES, "bytes", "file data served to a peer without delay"),
+    _policy("file-rate", FILE_BYTES_PER_SECOND, "bytes/s", "file data served after the burst"),
     _policy("connect", _TIMEOUTS.connect_seconds, "seconds", "TCP, TLS and upgrade"),
     _policy("handshake", _TIMEOUTS.handshake_seconds, "seconds", "until the identity is proven"),
     _policy("ping-interval", _TIMEOUTS.ping_interval_seconds, "seconds", "between two pings"),

@@ -352,6 +352,36 @@ class Files:
     data: Annotated[bytes, Octets(limits.MAX_FILE_CHUNK_BYTES)]
 
 
+IMAGES: Final = bytes(limits.HASH_BYTES)
+"""The value of `GetSetFiles.batch` that asks for images, which belong to no single batch."""
+SIZE_BYTES: Final = 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetSetFiles:
+    """Ask for files of a published set by their SHA-256. The reply is one SetFiles. Since wire version 5.
+
+    `batch` is the id of the first part of the batch that has attached the files, or `IMAGES`. `start` is the number of
+    bytes to skip in the first file. Several requests may be open, and they are answered in order.
+    """
+
+    batch: Hash
+    files: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_FILES_ASKED)]
+    start: U32
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetFiles:
+    """The reply to GetSetFiles, which covers as many of the leading files as fit.
+
+    `sizes` has the full size of each as a big-endian u32, or 0 if the sender does not hand it out. `data` has their
+    contents, of which only the first may be a piece. A reply without sizes means that the peer should ask again later.
+    """
+
+    sizes: Annotated[tuple[bytes, ...], Packed(SIZE_BYTES, limits.MAX_FILES_ASKED)]
+    data: Annotated[bytes, Octets(limits.MAX_FILE_CHUNK_BYTES)]
+
+
 Message = (
     Hello
     | Proof
@@ -379,6 +409,8 @@ Message = (
     | HeldFiles
     | GetFiles
     | Files
+    | GetSetFiles
+    | SetFiles
 )
 
 
@@ -459,6 +491,8 @@ MESSAGES: Final[tuple[MessageSpec, ...]] = (
     _row(0x51, HeldFiles, 6000, since=4),
     _row(0x52, GetFiles, 6000, (Files,), since=4),
     _row(0x53, Files, 6000, since=4),
+    _row(0x54, GetSetFiles, 60_000, (SetFiles,), since=5),
+    _row(0x55, SetFiles, 60_000, since=5),
 )
 """The specification of every message type."""
 

@@ -32,6 +32,7 @@ from facechain.node.wire.errors import HandshakeError, PeerFault
 from facechain.node.wire.handshake import Handshake
 from facechain.node.wire.length_prefixed_files import join_objects
 from facechain.node.wire.messages import (
+    IMAGES,
     Address,
     Addresses,
     AnnounceBlock,
@@ -43,6 +44,7 @@ from facechain.node.wire.messages import (
     GetHeaders,
     GetHeldFiles,
     GetLeaves,
+    GetSetFiles,
     GetStatements,
     HandshakeRole,
     Headers,
@@ -55,6 +57,7 @@ from facechain.node.wire.messages import (
     Ping,
     Pong,
     SendAnnouncements,
+    SetFiles,
     Statements,
     Status,
 )
@@ -131,6 +134,7 @@ def _read_session(data: bytes) -> None:
         GetAddresses(),
         GetHeldFiles(block_hash=bytes(HASH), start=0),
         GetFiles(files=(bytes(HASH),), start=0),
+        GetSetFiles(batch=IMAGES, files=(bytes(HASH),), start=0),
     ):
         session.outgoing(request, 0.0)
     for number, frame in enumerate(_frames(data)):
@@ -147,6 +151,7 @@ def _session_seeds() -> tuple[bytes, ...]:
         SendAnnouncements(high_bandwidth=True),
         HeldFiles(block_hash=bytes(HASH), start=0, held=b"\x80"),
         Files(files=(bytes(HASH),), size=0, data=b"\0\0\0\1a"),
+        SetFiles(sizes=(b"\0\0\0\1",), data=b"a"),
     )
     return (pack([encode(reply) for reply in replies]),)
 

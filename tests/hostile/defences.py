@@ -2,7 +2,7 @@
 
 Owns the table `DEFENCES`. Each entry changes modules of the node before its command runs, so that the attack that the
 defence is against can be seen to succeed; `SCALED` takes nothing out, it makes times and memories small enough
-to be waited for, and comes before what is taken out.
+to be waited for, makes the node a mirror, and comes before what is taken out.
 """
 
 from __future__ import annotations
@@ -65,6 +65,8 @@ DEFENCES: Final[dict[str, Change]] = {
         wrapped("node.wire.session_rules:Session", "__init__", _fixed_body_questions),
         api_limits(IDLE_SECONDS=3.0, READ_BODY_SECONDS=3.0),
         patched("node.chain.active_chain", HEADERS_WAITING_MAX=SCALED_HEADERS),
+        default("node.settings.config:NodeConfig", mirror=True),
+        patched("node.image_store.sets.sources", TURN_SECONDS=2.0, REPLY_SECONDS=4.0),
     ),
     # the handshake
     "handshake-signature": patched("node.wire.handshake", verify_signature=yes),
@@ -181,6 +183,10 @@ DEFENCES: Final[dict[str, Change]] = {
     "equivocation-count": limits(MAX_EQUIVOCATIONS_PER_KEY=HUGE),
     "equivocator-count": limits(MAX_EQUIVOCATORS=HUGE),
     "statements-seen": removals.all_statements_are_remembered,
+    # the files of sets
+    "file-hashes": patched("node.sync.set_download", sha256=removals.Alike),
+    "file-sizes": default("node.settings.config:NodeConfig", max_image_mib=4_096),
+    "file-turns": patched("node.image_store.sets.sources", TURN_SECONDS=FOR_EVER),
     # HTTP
     "http-body": limits(MAX_HTTP_BODY_BYTES=HUGE),
     "http-line": limits(MAX_HTTP_LINE_BYTES=1 << 20),

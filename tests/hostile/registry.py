@@ -32,6 +32,7 @@ MODULES: Final = (
     "clocks",
     "http",
     "queues",
+    "sets",
     "long_chains",
 )
 
@@ -145,6 +146,7 @@ NO_ATTACK: Final[dict[str, str]] = {
     "file": "images from peers are checked by their hash, and uploads by their size (sync/test_image_fetch.py)",
     "files-listed": "the longest answer on images of a block; a longer one is malformed (test_codec.py)",
     "files-asked": "the longest question for images; a longer one is malformed (test_codec.py)",
+    "set-requests": "how many replies the node lets a peer owe it; none can raise it (images/test_mirror.py)",
     "file-burst": "takes 256 MiB of images, one peer's share (image_store/test_serving.py)",
     "file-rate": "what a peer gets after that (image_store/test_serving.py)",
     "pace": "how fast this node itself sends; a peer cannot raise it",

@@ -25,6 +25,13 @@ class Unlike(bytes):
         return super().__hash__()
 
 
+class Alike(bytes):
+    """Bytes that differ from nothing."""
+
+    def __ne__(self, _other: object) -> bool:
+        return False
+
+
 def other_networks_agree() -> None:
     """Take on the network that a Hello names."""
 

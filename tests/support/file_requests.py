@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from io import BytesIO
+
 import aiohttp
 
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.enums_and_permissions import StageType
 from facechain.consensus.payloads import Stage
 from facechain.consensus.withhold_or_erase_requests import UNPUBLISHED_DETAIL, Erasure
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.node.service import clock_ms
 from facechain.node.wire.length_prefixed_files import join_objects
 
 from .chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis
+from .folder_trees import list_of
 from .live import TOKEN
 from .pictures import picture_batch
 
@@ -58,8 +63,8 @@ async def ask(node, path, body=None, *, method=None, kind="application/octet-str
 
 async def offer(node, picture):
     """Upload a file by both routes, which must agree; return the status, 200 if it is accepted."""
-    many, _ = await ask(node, "/v1/objects", join_objects([picture.data]))
-    one, _ = await ask(node, f"/v1/objects/{picture.file_hash.hex()}", picture.data, method="PUT")
+    many, _ = await ask(node, "/v1/objects", BytesIO(join_objects([picture.data])))
+    one, _ = await ask(node, f"/v1/objects/{picture.file_hash.hex()}", BytesIO(picture.data), method="PUT")
     assert one == many
     return one
 
@@ -76,3 +81,29 @@ async def shows(node, picture):
 def on_disk(folder, picture):
     """Tell whether a data directory has a file, or its reference."""
     return any(folder.rglob(picture.file_hash.hex()))
+
+
+async def register(node, authors, key, pictures, *attachments, suffix="html", **header):
+    """Mine a batch with a list, offer that list, and return the batch."""
+    data = list_of(
+        {f"{at}.png": item.data for at, item in enumerate(pictures)},
+        {f"file-{at}.{suffix}": item for at, item in enumerate(attachments)},
+    )
+    details = tuple(sorted(RecordedFile.of(data).details(AttachmentKind.FILE_LIST).items()))
+    stage = authors.builder.statement(
+        key, Stage(stage_type=StageType.CLUSTERING, artifact=bytes(32), inputs=(), name="c", details=details)
+    )
+    batch = authors.batch(key, pictures, clustering=stage.id, **header)
+    await authors.mine(node, stage, batch)
+    assert await put(node, batch, data) == (200 if header.get("public", True) else 404)
+    return batch
+
+
+def path(batch, rest=""):
+    return f"/v1/batches/{batch.id.hex()}/attachments{rest}"
+
+
+async def put(node, batch, data, piece=None, offset=0):
+    """Upload an attachment, or a piece of it, and return the status."""
+    address = path(batch, f"/{sha256(data).hex()}?offset={offset}&size={len(data)}")
+    return (await ask(node, address, BytesIO(piece or data), method="PUT"))[0]

@@ -53,6 +53,11 @@ def make_picture(number: int, *, side: int = 32) -> Picture:
     return describe(encode_png((255 * plane).astype(np.uint8)))
 
 
+def noise_picture(seed: int, *, side: int) -> Picture:
+    """Return an image whose file has about three bytes for each pixel."""
+    return describe(encode_png(np.random.default_rng(seed).integers(0, 256, (side, side, 3), np.uint8)))
+
+
 def encode_png(samples: Any) -> bytes:
     """Return samples of shape (height, width, 3) as a PNG file."""
     buffer = io.BytesIO()

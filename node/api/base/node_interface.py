@@ -16,6 +16,7 @@ from facechain.consensus.statement import Statement
 from facechain.node.chain.active_chain import ChainState
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.clock_health import ClockTrouble
+from facechain.node.image_store.sets.holdings import SetHoldings
 from facechain.node.image_store.upkeep import MissingFiles
 from facechain.node.mempool import Mempool, Submission
 from facechain.node.peers.operator_commands import PeerAdmin
@@ -124,6 +125,7 @@ class RuntimeStatus:
     mining_failure: str | None = None
     """Why the configured mining backend does not work, or None if it does."""
     relay: RelayCounts = field(default_factory=RelayCounts)
+    data_sets: SetHoldings | None = None
     missing_files: MissingFiles | None = None
     """The published files that this node lacks, or None until they have been counted."""
     peer_address: Endpoint | None = None

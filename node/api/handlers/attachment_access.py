@@ -4,23 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache, partial
-from typing import Final, Self, TypeVar
+from functools import partial
+from typing import Self, TypeVar
 
 from aiohttp import web
 
 from facechain.consensus.statement import Statement
 from facechain.consensus.withhold_or_erase_requests import FileState
-from facechain.media.dataset.attachments import ATTACHMENT_BYTES_MAX, AttachmentKind, RecordedFile
-from facechain.media.dataset.file_list import LIST_BYTES_MAX
-from facechain.media.dataset.published_labels import FILE_BYTES_MAX
+from facechain.media.dataset.attachments import AttachmentKind, RecordedFile
 from facechain.media.formats.identification import format_of
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.error_responses import ApiProblem, batch_not_found
 from facechain.node.api.base.image_file_storage import ImageFileStore, storage_error
 from facechain.node.api.base.parameters import path_hash
-from facechain.node.api.views.served_folder import ServedFolder, is_hidden, is_served, is_withheld
-from facechain.node.image_store.attachment_status import AttachingBatch, withholds_image
+from facechain.node.api.views.served_folder import ServedFolder, attachment_rule
+from facechain.node.image_store.attachment_status import AttachingBatch, recorded_bytes_max, withholds_image
 from facechain.node.image_store.label_status import parts_of
 
 from .bulk_uploads import held_objects
@@ -28,8 +26,6 @@ from .server_config_and_context import ApiContext, context_of
 from .upload_policy import UploadPolicy, waiting_batches
 
 T = TypeVar("T")
-
-_BYTES_MAX: Final = {AttachmentKind.LABELS: FILE_BYTES_MAX, AttachmentKind.FILE_LIST: LIST_BYTES_MAX}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,9 +59,7 @@ class AttachmentAccess:
 
     def lacking(self, what: str) -> ApiProblem:
         """Return the error for a file that this node does not have, or does not show."""
-        text = (
-            f"this node lacks {what} of batch {self.batch.id.hex()}; ask the node to which it was submitted"
-        )
+        text = f"this node lacks {what} of batch {self.batch.id.hex()}; ask a mirror, or the node to which it was submitted"
         return ApiProblem(404, "object-not-available", text)
 
     async def served(self, digests: Collection[bytes]) -> set[bytes]:
@@ -73,9 +67,10 @@ class AttachmentAccess:
 
         def decide(snapshot: ChainSnapshot) -> set[bytes]:
             kinds = self._check_standing(snapshot, digests)
-            if any(is_hidden(snapshot, self.objects, self.batch, kind) for kind in kinds):
+            rule = attachment_rule(snapshot, self.objects)
+            if any(rule.is_hidden(self.batch, kind) for kind in kinds):
                 return set()
-            return {item for item in digests if not is_withheld(snapshot, self.objects, self.batch.id, item)}
+            return {item for item in digests if not rule.is_withheld(self.batch.id, item)}
 
         return await self.context.reader.view(decide)
 
@@ -98,7 +93,7 @@ class AttachmentAccess:
         for kind in {self.batch.kind_of(file.digest) for file in files}:
             size_bytes, limit = (
                 self.batch.recorded[kind].size_bytes,
-                _BYTES_MAX.get(kind, ATTACHMENT_BYTES_MAX),
+                recorded_bytes_max(kind),
             )
             if size_bytes > limit:
                 text = f"the recorded file has {size_bytes:,} bytes, and the limit is {limit:,}"
@@ -131,28 +126,9 @@ class AttachmentAccess:
 
     async def sources(self, digests: Collection[bytes], refused: Collection[bytes]) -> dict[bytes, bytes]:
         """Return for each file another batch from which it may be taken: the author's own, or one that hands it out."""
-
-        def decide(snapshot: ChainSnapshot) -> dict[bytes, bytes]:
-            read = cache(lambda other: _read(snapshot, other, {}))
-
-            @cache
-            def may_share(other: bytes, kind: AttachmentKind) -> bool:
-                found = read(other)
-                if found is None:
-                    return False
-                return found.author == self.batch.author or is_served(snapshot, self.objects, found, kind)
-
-            return {
-                digest: other
-                for digest in digests
-                for other in self.objects.files.listed.batches_attaching(digest)
-                if (source := read(other)) is not None
-                and may_share(other, source.kind_of(digest))
-                and not is_withheld(snapshot, self.objects, other, digest)
-                and not (digest in refused and self.objects.files.attached.is_image(other, digest))
-            }
-
-        return await self.context.reader.view(decide)
+        return await self.context.reader.view(
+            lambda snapshot: attachment_rule(snapshot, self.objects).sources(self.batch, digests, refused)
+        )
 
     async def store(self, write: Callable[[], T], size_bytes: int) -> T:
         """Run a function that writes to the disk."""

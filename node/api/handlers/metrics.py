@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterator
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
-from prometheus_client.core import Metric
+from prometheus_client.core import GaugeMetricFamily, Metric
 
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.api.base.node_interface import NodePort
@@ -19,7 +19,7 @@ from facechain.node.mining.single_server import is_single_server
 from facechain.node.sync.relay_counts import COUNTS
 
 from .marking_metrics import MarkingMetrics
-from .metric_builders import PREFIX, counter, gauge
+from .metric_builders import PREFIX, counter, gauge, labelled
 from .peer_metrics import equivocation_families, peer_families
 
 GAUGES = (
@@ -109,6 +109,7 @@ class _NodeCollector:
         yield from peer_families(self._node.peer_control)
         yield from _stored_images(self._objects)
         yield from _missing_files(status["missing_files"])
+        yield from _data_sets(status["data_sets"])
 
 
 def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
@@ -117,6 +118,20 @@ def _missing_files(missing: JsonObject | None) -> Iterator[Metric]:
     yield gauge("objects_missing", "Published files that this node lacks", counts["count"])
     yield gauge("objects_unavailable", "Missing files that no peer had either", counts["unavailable"])
     yield gauge("objects_lost", "Uploaded images and labels that are lost and not back yet", counts["lost"])
+
+
+def _data_sets(sets: JsonObject | None) -> Iterator[Metric]:
+    """All are NaN until the first count is complete. The last names the sets as the status does."""
+    counts: JsonObject = sets or {"total": math.nan, "whole": math.nan, "incomplete": math.nan}
+    yield gauge("data_sets", "Published sets on the chain", counts["total"])
+    yield gauge("data_sets_whole", "Published sets of which this node has every file", counts["whole"])
+    yield gauge(
+        "data_sets_incomplete", "Sets that this node should have whole, and does not", counts["incomplete"]
+    )
+    named = {item["id"]: 1 for item in counts.get("others", ()) if item["state"] != "not-mirrored"}
+    yield labelled(
+        GaugeMetricFamily, "data_set_not_whole", "A mirrored or lost set that is not whole", "id", named
+    )
 
 
 def _stored_images(objects: ImageFileStore | None) -> Iterator[Metric]:

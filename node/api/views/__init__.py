@@ -2,3 +2,5 @@
 
 Most views are computed from one `ChainSnapshot`. Hashes are hex, and times are Unix milliseconds.
 """
+
+from facechain.node.image_store import stored_list  # noqa: F401

@@ -57,6 +57,7 @@ def live_status(node: NodePort) -> JsonObject:
         "relay": asdict(status.relay),
         "peers": len(node.peers()),
         "pruned_below": node.chain.pruned_below,
+        "data_sets": None if status.data_sets is None else asdict(status.data_sets),
         "missing_files": None if status.missing_files is None else asdict(status.missing_files),
         "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
         "mining": status.mining,

@@ -1,4 +1,4 @@
-"""Decides which attached files this node hands out, and finds a batch's file list for routes, zips and pages.
+"""Applies the rule for attached files to the API's snapshots, and finds a batch's file list for routes, zips and pages.
 
 Calls block, so make them in an executor.
 """
@@ -15,9 +15,9 @@ from facechain.media.dataset.file_list import ListedFile
 from facechain.media.errors import FileRejected
 from facechain.node.api.base.chain_snapshot import ChainSnapshot
 from facechain.node.api.base.image_file_storage import ImageFileStore
-from facechain.node.image_store.attachment_status import AttachingBatch, withholds_image
-
-from .stored_list import FolderOverview, StoredList
+from facechain.node.image_store.attachment_rule import AttachmentRule
+from facechain.node.image_store.attachment_status import AttachingBatch
+from facechain.node.image_store.stored_list import FolderOverview, StoredList
 
 README_BYTES: Final = 2**16
 
@@ -49,12 +49,7 @@ class ServedFolder:
 
     def holds(self, file: ListedFile) -> bool:
         """Return whether this node has an attachment at its full length."""
-        stored = self.objects.files.attached
-        if not file.size_bytes:
-            return True
-        return stored.size_of(self.batch, file.digest) == file.size_bytes and stored.has(
-            self.batch, file.digest
-        )
+        return self.objects.files.attached.holds(self.batch, file.content)
 
     def readme_text(self) -> str | None:
         """Return the start of the author's README as plain text, or None if this node serves none."""
@@ -81,35 +76,28 @@ def served_folder(
     return ServedFolder(batch=batch.id, recorded=batch.recorded[kind], objects=objects)
 
 
+def attachment_rule(snapshot: ChainSnapshot, objects: ImageFileStore) -> AttachmentRule:
+    """Return the rule that decides which attached files this node hands out."""
+    return AttachmentRule(
+        chain=snapshot.chain,
+        states=snapshot.files,
+        groups=snapshot.catalogue,
+        uploads=objects.files,
+        hidden_ids=snapshot.hidden_ids,
+        hides=objects.hides,
+    )
+
+
 def is_served(
     snapshot: ChainSnapshot, objects: ImageFileStore, batch: AttachingBatch, kind: AttachmentKind
 ) -> bool:
-    """Return whether this node hands out a batch's files of one kind, if it has them."""
-    if kind not in batch.recorded or is_hidden(snapshot, objects, batch, kind):
-        return False
-    return batch.why_gone(snapshot.chain, snapshot.files, kind) is None
-
-
-def is_hidden(
-    snapshot: ChainSnapshot, objects: ImageFileStore, batch: AttachingBatch, kind: AttachmentKind
-) -> bool:
-    """Return whether the operator has hidden a batch, its recorded file of this kind, or the stage of its list."""
-    if kind is not AttachmentKind.LABELS and batch.header.clustering in snapshot.hidden_ids:
-        return True
-    return batch.id in snapshot.hidden_ids or objects.hides(batch.recorded[kind].digest)
+    """Apply `AttachmentRule.is_served`."""
+    return attachment_rule(snapshot, objects).is_served(batch, kind)
 
 
 def is_withheld(snapshot: ChainSnapshot, objects: ImageFileStore, batch: bytes, digest: bytes) -> bool:
-    """Return whether an attachment is hidden, or is an image that is registered and no longer or not published.
-
-    Anybody can register any hash, so the chain has no say about a stored file that is no image.
-    """
-    if objects.hides(digest):
-        return True
-    if not withholds_image(snapshot.files.status(snapshot.chain, digest)):
-        return False
-    stored = objects.files.attached
-    return stored.is_image(batch, digest) or not stored.has(batch, digest)
+    """Apply `AttachmentRule.is_withheld`."""
+    return attachment_rule(snapshot, objects).is_withheld(batch, digest)
 
 
 def _encoding_of(text: bytes) -> str:

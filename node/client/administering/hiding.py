@@ -43,8 +43,10 @@ async def find_target(client: NodeApi, digest: bytes) -> HidingTarget:
     parts = await all_parts(client, digest)
     status = await status_if_held(client, parts[0] if parts else digest)
     if status is None:
-        missing = (await client.status()).content.get("missing_files") or {}
-        batches = (*missing.get("lost_label_batches", ()), *missing.get("labels_elsewhere_batches", ()))
+        content = (await client.status()).content
+        missing, sets = content.get("missing_files") or {}, content.get("data_sets") or {}
+        batches = [*missing.get("lost_label_batches", ()), *missing.get("labels_elsewhere_batches", ())]
+        batches += (item["id"] for item in sets.get("others", ()))
         if any(digest == given_up_marker(bytes.fromhex(batch)) for batch in batches):
             return HidingTarget(files=(digest,))
         try:

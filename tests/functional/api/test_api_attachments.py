@@ -4,54 +4,26 @@ import asyncio
 import json
 import shutil
 from dataclasses import replace
-from io import BytesIO
 
 import aiohttp
 import pytest
 
 from facechain.cli.main import run
 from facechain.consensus.base.hashing import sha256
-from facechain.consensus.enums_and_permissions import StageType
-from facechain.consensus.payloads import Retract, Stage
-from facechain.media.dataset.attachments import ATTACHMENTS_RECORD, PIECE_BYTES, AttachmentKind, RecordedFile
+from facechain.consensus.payloads import Retract
+from facechain.media.dataset.attachments import ATTACHMENTS_RECORD, PIECE_BYTES, RecordedFile
 from facechain.node.api.base.error_responses import ApiProblem
 from facechain.node.api.base.image_file_storage import ImageFileStore
 from facechain.node.image_store.operator_hidden import hide, hide_statement
 from facechain.node.wire.length_prefixed_files import join_objects
 from support.chain import ADMIN, STRANGER, SUBMITTER
-from support.file_requests import Authors, ask, offer, on_disk, shows
-from support.folder_trees import list_of
+from support.file_requests import Authors, ask, offer, on_disk, path, put, register, shows
 from support.live import live_node
 from support.pictures import make_picture
 
 PICTURES = [make_picture(number) for number in range(6)]
 TABLE = b"<script>Ann</script>"
 LARGE = b"0123456789" * (PIECE_BYTES // 8)
-
-
-async def register(node, authors, key, pictures, *attachments, **header):
-    """Mine a batch with a list, offer that list, and return the batch."""
-    data = list_of(
-        {f"{at}.png": item.data for at, item in enumerate(pictures)},
-        {f"{at}.html": item for at, item in enumerate(attachments)},
-    )
-    details = tuple(sorted(RecordedFile.of(data).details(AttachmentKind.FILE_LIST).items()))
-    stage = authors.builder.statement(
-        key, Stage(stage_type=StageType.CLUSTERING, artifact=bytes(32), inputs=(), name="c", details=details)
-    )
-    batch = authors.batch(key, pictures, clustering=stage.id, **header)
-    await authors.mine(node, stage, batch)
-    assert await put(node, batch, data) == (200 if header.get("public", True) else 404)
-    return batch
-
-
-def path(batch, rest=""):
-    return f"/v1/batches/{batch.id.hex()}/attachments{rest}"
-
-
-async def put(node, batch, data, piece=None, offset=0):
-    address = path(batch, f"/{sha256(data).hex()}?offset={offset}&size={len(data)}")
-    return (await ask(node, address, BytesIO(piece or data), method="PUT"))[0]
 
 
 async def get(node, batch, data):
@@ -213,6 +185,7 @@ async def test_only_an_uploaded_attachment_is_reported_as_lost(tmp_path):
 
         async def lost():
             await node.node.hub.images.upkeep.survey()
+            await node.node.hub.images.upkeep.rehash()
             return (await node.node.hub.images.upkeep.count()).lost_label_batches
 
         batch = await register(node, authors, SUBMITTER, PICTURES[:1], TABLE, LARGE)

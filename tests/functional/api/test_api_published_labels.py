@@ -153,6 +153,7 @@ async def lost_labels(node):
     """Return what `doctor` says about lost files, after the node has looked at its own."""
     upkeep = node.node.hub.images.upkeep
     await upkeep.survey()
+    await upkeep.rehash()
     missing = await upkeep.count()
     assert missing.lost == missing.lost_labels
     findings = examine_status({"missing_files": asdict(missing)})

@@ -101,6 +101,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         allow = ["10.0.0.0/8"]
         deny = ["{HASH}"]
         wire_version = 1
+        mirror = true
+        mirror_authors = ["{HASH}"]
+        mirror_peers = ["10.0.0.0/8"]
         fetched_images_mib = 0
         references_mib = 0
         uploaded_images_mib = 5
@@ -158,6 +161,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,
+        mirror=True,
+        mirror_authors=(HASH,),
+        mirror_peers=(PeerPattern.parse("10.0.0.0/8"),),
         fetched_images_mib=0,
         references_mib=0,
         uploaded_images_mib=5,

@@ -286,5 +286,7 @@ def test_the_sizes_of_the_table_are_those_of_the_draft() -> None:
         "HeldFiles": 1_068,
         "GetFiles": 32_778,
         "Files": 294_927,
+        "GetSetFiles": 32_812,
+        "SetFiles": 266_250,
     }
     assert largest(Uint(8)) == 255

@@ -9,6 +9,7 @@ import pytest
 
 from facechain.node.image_store import serving
 from facechain.node.image_store import serving as image_serving
+from facechain.node.image_store.sets import sources
 from facechain.node.peers import message_loop
 from facechain.node.peers.rules.address_book import AddressBook
 from facechain.node.peers.rules.address_entry import PeerPolicy
@@ -187,6 +188,7 @@ USED: dict[str, Callable[[], float]] = {
     "chunk": lambda: vars(reply_packing)["CHUNK_BYTES"],
     "file-peers": lambda: FetchLimits().peers_asked,
     "file-requests": lambda: FetchLimits().requests,
+    "set-requests": lambda: vars(sources)["MAX_SET_REQUESTS"],
     "file-burst": lambda: vars(serving)["FILE_BURST_BYTES"],
     "file-rate": lambda: vars(serving)["FILE_BYTES_PER_SECOND"],
     "connect": lambda: transport.DEFAULT_TIMEOUTS.connect_seconds,

@@ -1,0 +1,97 @@
+"""The one rule for which lists, labels, attachments and models a node hands out.
+
+The HTTP API, the explorer and the peer connections all ask it, and a mirror fetches only what it allows. Calls read
+the store and the disk, so make them in an executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from functools import cache
+
+from facechain.media.dataset.attachments import AttachmentKind
+from facechain.node.index.batch_groups import GroupIndex
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.file_serving_status import FileStates
+
+from .attachment_status import AttachingBatch, withholds_image
+from .label_status import parts_of
+from .uploaded import UploadedFiles
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AttachmentRule:
+    """Applies the chain's withdrawals and erasures, and what the operator has hidden, in one snapshot of the chain."""
+
+    chain: ChainReader
+    states: FileStates
+    groups: GroupIndex
+    uploads: UploadedFiles
+    hidden_ids: frozenset[bytes]
+    """The statements that the operator has hidden."""
+    hides: Callable[[bytes], bool]
+    """Returns whether the operator has hidden the file with a hash."""
+    gone: dict[tuple[bytes, bytes, AttachmentKind], bool] = field(default_factory=dict)
+    """Whether files are withdrawn or erased, by tip, batch and kind. A caller that asks often can keep this cache."""
+
+    def batch(self, part: bytes) -> AttachingBatch | None:
+        """Return the mined batch that has this part, or None if its first part is not on the chain."""
+        return AttachingBatch.read(self.chain, parts_of(self.chain, self.groups, part))
+
+    def is_served(self, batch: AttachingBatch, kind: AttachmentKind) -> bool:
+        """Return whether this node hands out a batch's files of one kind, if it has them."""
+        if kind not in batch.recorded or self.is_hidden(batch, kind):
+            return False
+        key = self.chain.tip_hash(), batch.id, kind
+        if key not in self.gone:
+            self.gone[key] = batch.why_gone(self.chain, self.states, kind) is not None
+        return not self.gone[key]
+
+    def is_hidden(self, batch: AttachingBatch, kind: AttachmentKind) -> bool:
+        """Return whether the operator has hidden a batch, its recorded file of this kind, or the stage of its list."""
+        if kind is not AttachmentKind.LABELS and batch.header.clustering in self.hidden_ids:
+            return True
+        return batch.id in self.hidden_ids or self.hides(batch.recorded[kind].digest)
+
+    def is_withheld(self, batch: bytes, digest: bytes) -> bool:
+        """Return whether an attachment is hidden, or is an image that is registered and no longer or not published.
+
+        Anybody can register any hash, so the chain has no say about a stored file that is no image.
+        """
+        if self.hides(digest):
+            return True
+        if not self.withholds_if_image(digest):
+            return False
+        stored = self.uploads.attached
+        return stored.is_image(batch, digest) or not stored.has(batch, digest)
+
+    def withholds_if_image(self, digest: bytes) -> bool:
+        """Return whether an attachment must be neither stored nor served, provided that it is an image."""
+        return withholds_image(self.states.status(self.chain, digest))
+
+    def sources(
+        self, batch: AttachingBatch, digests: Collection[bytes], refused: Collection[bytes] = ()
+    ) -> dict[bytes, bytes]:
+        """Return for each file another batch on this node from which `batch` may take it.
+
+        That is one of the same author, or one that hands the file out. Images among `refused` are never taken.
+        """
+        read = cache(self.batch)
+
+        @cache
+        def may_share(other: bytes, kind: AttachmentKind) -> bool:
+            found = read(other)
+            if found is None:
+                return False
+            return found.author == batch.author or self.is_served(found, kind)
+
+        return {
+            digest: other
+            for digest in digests
+            for other in self.uploads.listed.batches_attaching(digest)
+            if (source := read(other)) is not None
+            and may_share(other, source.kind_of(digest))
+            and not self.is_withheld(other, digest)
+            and not (digest in refused and self.uploads.attached.is_image(other, digest))
+        }

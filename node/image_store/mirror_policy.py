@@ -1,0 +1,45 @@
+"""Says whose published sets a node keeps whole, and within which limits."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Self
+
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.key_successors import with_successors
+from facechain.node.settings.config import UPLOADED_IMAGES_MIB, NodeConfig
+from facechain.node.settings.value_types import PeerPattern
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MirrorPolicy:
+    """The settings that concern the files of published sets. The defaults are those of a node that is no mirror."""
+
+    is_mirror: bool = False
+    authors: tuple[bytes, ...] = ()
+    """If not empty, a mirror keeps only the sets of these keys and their successors."""
+    peers: tuple[PeerPattern, ...] = ()
+    """The mirrors that this node serves like the peers in its setting `peers`."""
+    quota_bytes: int = UPLOADED_IMAGES_MIB << 20
+    image_bytes_max: int = MAX_HTTP_BODY_BYTES
+    is_public: bool = True
+    """Whether any visitor may read attached files. If not, only peers that the operator has named get them."""
+
+    @classmethod
+    def of(cls, config: NodeConfig) -> Self:
+        return cls(
+            is_mirror=config.mirror,
+            authors=tuple(map(bytes.fromhex, config.mirror_authors)),
+            peers=config.mirror_peers,
+            quota_bytes=config.uploaded_images_mib << 20,
+            image_bytes_max=config.max_image_mib << 20,
+            is_public=not config.api_read_token and not config.api_detect_only,
+        )
+
+    def kept_authors(self, chain: ChainReader) -> Callable[[bytes], bool]:
+        """Return a function that says whether this node mirrors the sets of a key."""
+        if not self.is_mirror or not self.authors:
+            return lambda _author: self.is_mirror
+        return {key for author in self.authors for key in with_successors(chain, author)}.__contains__

@@ -1,0 +1,44 @@
+"""Hashes all stored files again over time, so that damage is found while a peer still has a good copy.
+
+A pass has 256 sections, by the first byte of a file's hash. The list of uploads remembers the
+section, so a node that restarts often still reaches every file. A damaged file is marked as it would be on a read, and
+the repairs follow from that. Images in an S3 bucket are left to the bucket's own checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from .combined_store import ImageFolders
+
+BYTES_PER_SECOND: Final = 8 << 20
+"""The budget of a pass. It takes a few percent of a core, and a day and a half for a TiB."""
+SMALLEST_FILE_BYTES: Final = 32 << 10
+"""A smaller file counts as this large, because finding it takes a disk longer than reading it."""
+SECTIONS: Final = 256
+STEP_BYTES: Final = 2 << 20
+"""The node rests after this much."""
+
+
+def rehash(folders: ImageFolders) -> Iterator[int]:
+    """Check every file once, beginning where the last pass stopped. Yield the cost in bytes after each short step."""
+    listed = folders.uploaded.listed
+    start = listed.rehash_section()
+    for section in (number % SECTIONS for number in range(start, start + SECTIONS)):
+        if not listed.is_open:  # the node is stopping
+            return
+        cost = 0
+        for size_bytes in _rehash_section(folders, section):
+            cost += size_bytes
+            yield max(size_bytes, SMALLEST_FILE_BYTES)
+        if cost:
+            listed.note_rehash_section((section + 1) % SECTIONS)
+
+
+def _rehash_section(folders: ImageFolders, section: int) -> Iterator[int]:
+    for digest in folders.uploaded.section(section):
+        yield folders.uploaded.check(digest)
+    for digest in folders.fetched.section(section):
+        yield len(folders.fetched.get(digest) or b"")
+    yield from folders.uploaded.attached.rehash(section)

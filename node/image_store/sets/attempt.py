@@ -1,0 +1,195 @@
+"""Makes one attempt to complete one set: finds each missing file, chooses a peer for it, and stores it."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import partial
+from typing import Final, TypeVar
+
+from facechain.consensus.base.errors import DecodeError
+from facechain.node.sync.actions import Action, PeerId, Punish
+from facechain.node.sync.image_fetch import BAD_FILE
+from facechain.node.sync.set_download import SetDownload, SoughtFile
+
+from .contents import FileGroup, SetContents, SetFacts
+from .keeping import ForgedFileError, NoRoomError, SetKeeper, UnfinishedFiles
+from .sources import SetSource
+
+T = TypeVar("T")
+
+SLICE_SECONDS: Final = 10.0
+SLICE_FACTOR: Final = 20
+"""While other sets wait, an attempt downloads for `SLICE_SECONDS`, and this many times as long as it has searched.
+
+The next attempt has to search the set again, which is slow for a million files.
+"""
+
+
+class Obstacle(StrEnum):
+    """Why the last attempt left a set incomplete."""
+
+    WAITING = "waiting"
+    """No peer could be asked, or one did not answer in time."""
+    UNAVAILABLE = "unavailable"
+    """The peers answered that they lack the files."""
+    NO_ROOM = "no-room"
+    OVERSIZED = "oversized"
+
+
+@dataclass(slots=True, kw_only=True)
+class SetProgress:
+    """What the attempts for one set have found out."""
+
+    obstacle: Obstacle = Obstacle.WAITING
+    needed_bytes: int = 0
+    """With `NO_ROOM`, the room that the next attempt needs."""
+    unfinished: UnfinishedFiles = field(default_factory=UnfinishedFiles)
+
+
+class _SliceEndedError(Exception):
+    """The attempt has used its time, and another set is due."""
+
+
+class Attempt:
+    """One pass over the files of a set. After `run`, its attributes say how it went."""
+
+    def __init__(
+        self,
+        contents: SetContents,
+        progress: SetProgress,
+        *,
+        sources: Mapping[PeerId, SetSource],
+        perform: Callable[[Iterable[Action]], None],
+        must_yield: Callable[[], bool],
+    ) -> None:
+        """`must_yield` returns whether other work is waiting."""
+        self._contents, self._progress = contents, progress
+        self._sources, self._perform, self._must_yield = sources, perform, must_yield
+        self._began = time.monotonic()
+        self._obstacles: set[Obstacle] = set()
+        self._failed: set[PeerId] = set()
+        """The peers that stalled or broke a rule, and are not asked again in this attempt."""
+        self._slow_peer: PeerId | None = None
+        """The peer that last had a slow turn. It comes after all others."""
+        self.search_seconds = 0.0
+        self.stored = self.left = 0
+        """The numbers of files that were stored, and that are still missing."""
+        self.is_interrupted = False
+
+    async def run(self, set_id: bytes) -> None:
+        """Fetch what the set lacks. Raises OSError or StoreError if the disk or the store fails."""
+        facts = await self._search(partial(self._contents.facts, set_id))
+        if facts is None:
+            return
+        try:
+            await self._complete(facts)
+        except NoRoomError as error:
+            self.left += 1
+            self._progress.obstacle, self._progress.needed_bytes = Obstacle.NO_ROOM, error.needed_bytes
+        except _SliceEndedError:
+            self.left += 1
+            self._progress.obstacle, self.is_interrupted = Obstacle.WAITING, True
+        else:
+            order = (Obstacle.OVERSIZED, Obstacle.WAITING, Obstacle.UNAVAILABLE)
+            self._progress.obstacle = next(
+                (item for item in order if item in self._obstacles), Obstacle.WAITING
+            )
+
+    async def _complete(self, facts: SetFacts) -> None:
+        keeper = SetKeeper(
+            self._contents, facts.batch, self._progress.unfinished, is_repair=not facts.is_kept
+        )
+        groups = self._contents.groups(facts.batch)
+        while (group := await self._search(lambda: next(groups, None))) is not None:
+            files = group.missing
+            if files and not facts.is_kept:
+                files = await self._search(partial(self._contents.lost_among, group))
+            if files:
+                await asyncio.to_thread(keeper.begin, group, files)
+                await self._download(keeper, group, files)
+                self.stored += len(keeper.stored)
+                self.left += len(files) - len(keeper.stored)
+        if facts.is_kept and facts.lacks_parts:
+            self.left += 1
+            self._obstacles.add(Obstacle.WAITING)
+
+    async def _search(self, step: Callable[[], T]) -> T:
+        def timed() -> T:
+            began = time.thread_time()
+            try:
+                return step()
+            finally:
+                self.search_seconds += time.thread_time() - began
+
+        return await asyncio.to_thread(timed)
+
+    async def _download(self, keeper: SetKeeper, group: FileGroup, files: Sequence[SoughtFile]) -> None:
+        """Give turns to the peers until each file is stored, or no peer is left that may have it."""
+        lacking: dict[PeerId, set[bytes]] = {}
+        while files := [file for file in files if file.digest not in keeper.stored]:
+            wanted = [file for file in files if file.digest not in keeper.refused]
+            if (chosen := self._choose(wanted, lacking)) is None:
+                is_answered = bool(lacking) and self._failed.isdisjoint(self._sources)
+                self._obstacles.add(Obstacle.UNAVAILABLE if is_answered else Obstacle.WAITING)
+                return
+            if time.monotonic() > self._slice_end and self._must_yield():
+                raise _SliceEndedError
+            source, asked = chosen
+            not_there = await self._give_turn(source, keeper, group, asked)
+            lacking.setdefault(source.peer, set()).update(not_there)
+            if source.is_slow and len(not_there) < len(asked) and source.peer not in self._failed:
+                # A peer that trickles must not keep the files, so the others are asked again. They may have them by now.
+                self._slow_peer = source.peer
+                lacking = {source.peer: lacking[source.peer]}
+
+    @property
+    def _slice_end(self) -> float:
+        return self._began + SLICE_SECONDS + SLICE_FACTOR * self.search_seconds
+
+    def _choose(
+        self, files: Sequence[SoughtFile], lacking: Mapping[PeerId, set[bytes]]
+    ) -> tuple[SetSource, list[SoughtFile]] | None:
+        """Return the fastest peer that may have some of the files, and those files.
+
+        A file that strangers may have spoilt is first asked of the peers that the operator has named.
+        """
+        is_spoilt = any(file.digest in self._progress.unfinished.spoilt for file in files)
+        ranked = sorted(
+            self._sources.values(),
+            key=lambda source: (
+                source.is_named if is_spoilt else source.peer != self._slow_peer,
+                source.bytes_per_second,
+            ),
+            reverse=True,
+        )
+        for source in ranked:
+            if not source.is_ready:
+                self._failed.add(source.peer)
+            if source.peer in self._failed:
+                continue
+            if asked := [file for file in files if file.digest not in lacking.get(source.peer, ())]:
+                return source, asked
+        return None
+
+    async def _give_turn(
+        self, source: SetSource, keeper: SetKeeper, group: FileGroup, files: Sequence[SoughtFile]
+    ) -> set[bytes]:
+        """Download from one peer for a while, and return the files that it lacks."""
+        resumed = await asyncio.to_thread(keeper.resumed, group.batch, files, source.peer)
+        image_bytes_max = self._contents.folders.policy.image_bytes_max
+        download = SetDownload(group.batch, resumed, image_bytes_max=image_bytes_max)
+        try:
+            received_bytes = await source.take_turn(download, partial(keeper.store, group, peer=source.peer))
+        except (DecodeError, ForgedFileError) as error:
+            self._perform([Punish(source.peer, BAD_FILE, str(error))])
+            self._failed.add(source.peer)
+            return set()
+        if not received_bytes and not download.lacking:
+            self._failed.add(source.peer)
+        if download.has_oversized:
+            self._obstacles.add(Obstacle.OVERSIZED)
+        return download.lacking

@@ -1,0 +1,71 @@
+"""Finds the published sets on the chain, reading each block only once. Calls block, so make them in an executor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from facechain.consensus.withhold_or_erase_requests import Publication
+from facechain.node.chain.active_chain import ChainState
+from facechain.node.index.chain_index import ChainReader
+from facechain.node.proofs.file_serving_status import FileStates
+
+BLOCKS_READ_MAX: Final = 64
+"""If more blocks are new, those with batches are looked up in the index instead of reading each."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PublishedSet:
+    """A batch whose files nodes may keep, openly or encrypted."""
+
+    id: bytes
+    """The id of its first part."""
+    author: bytes
+
+
+class SetCatalogue:
+    """The sets that have been on this node's chain since its start. Use it from one thread at a time."""
+
+    def __init__(self, chain: ChainState) -> None:
+        self._chain, self._states = chain, FileStates()
+        self._read_up_to: tuple[int, bytes | None] = (0, None)
+        self._read_blocks: set[bytes] = set()
+        self.sets: dict[bytes, PublishedSet] = {}
+        """By id, oldest first. A set stays here after a reorganisation has removed it from the chain."""
+
+    def refresh(self) -> Iterator[list[PublishedSet]]:
+        """Read the new blocks. Yield the sets of one block in each step."""
+        with self._chain.snapshot() as chain:
+            sealed = chain.sealed_header(chain.tip_hash())
+            tip = (0 if sealed is None else sealed.height, chain.tip_hash())
+            blocks = [(height, chain.block_hash(height)) for height in self._unread_heights(chain, tip[0])]
+        for height, block in blocks:
+            if block is None or block in self._read_blocks:
+                continue
+            with self._chain.snapshot() as chain:
+                if chain.block_hash(height) != block:  # the next call reads the other branch
+                    return
+                found = list(self._sets_at(chain, height))
+            if found:
+                self._read_blocks.add(block)
+            self.sets.update((item.id, item) for item in found)
+            yield found
+        self._read_up_to = tip
+
+    def _unread_heights(self, chain: ChainReader, tip: int) -> list[int]:
+        height, block = self._read_up_to
+        if block is None or chain.block_hash(height) != block:
+            height = 0
+        if tip - height <= BLOCKS_READ_MAX:
+            return list(range(height + 1, tip + 1))
+        return sorted({place.height for place in chain.batch_places() if place.height > height})
+
+    def _sets_at(self, chain: ChainReader, height: int) -> Iterator[PublishedSet]:
+        for place, batch, _ in chain.batches_at(height):
+            if (
+                not batch.part_index
+                and self._states.publication_at(chain, place) is not Publication.UNPUBLISHED
+            ):
+                first, header = chain.header_at(place)
+                yield PublishedSet(id=first, author=header.author)

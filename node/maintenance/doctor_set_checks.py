@@ -1,0 +1,74 @@
+"""Puts into words which published sets are whole on a running node, for `doctor` and `node status`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from .doctor_checks import DoctorFinding, good, warning
+
+PUT_BACK: Final = "put a copy back with `facechain submit --batch COPY --upload-only`"
+NAMED_IN_A_LINE: Final = 3
+
+_REASONS: Final = {
+    "no-room": "the disk or the quota has no room for it",
+    "oversized": "it has an image above this node's size limit",
+    "lost": "this node has lost some of its files",
+    "unavailable": "no peer hands out the missing files",
+    "waiting": "the missing files have not arrived yet",
+    "pruned": "its block is pruned on this node",
+    "not-uploaded": "no peer has its files, so its author may host them elsewhere",
+    "disputed": "its key is disputed, so it is not mirrored",
+    "not-mirrored": "this node does not mirror its author",
+}
+_CURES: Final = {
+    "no-room": "free disk space beyond 1 GiB, or raise uploaded_images_mib; the node deletes nothing to make room",
+    "oversized": "raise max_image_mib, and restart the node",
+    "lost": f"the node asks its peers; if none has the files, restore a backup, or {PUT_BACK}",
+    "unavailable": (
+        "add a peer that has them; if that peer's API is closed to visitors, it must name this node in mirror_peers; "
+        f"or {PUT_BACK}"
+    ),
+    "waiting": "wait, or add a peer that has them; a peer of release 0.9.0 or earlier passes on only images of up to 4 MiB",
+    "pruned": "start the mirror with an empty data directory, so that it gets the whole chain",
+}
+
+
+def examine_sets(sets: Mapping[str, Any]) -> Iterator[DoctorFinding]:
+    """Check the field `data_sets` of a node's status. It is empty before the first count, and up to release 0.9.0."""
+    if not sets:
+        return
+    by_state: dict[str, list[str]] = {}
+    for item in sets["others"]:
+        by_state.setdefault(item["state"], []).append(item["id"])
+    has_warned = False
+    for state, ids in by_state.items():
+        # On a node that is no mirror, the checks of its uploads report what it has lost.
+        if state in _CURES and (sets["mirror"] or state != "lost"):
+            has_warned = True
+            yield warning("data sets", f"{_summary(sets)}; {_not_whole(state, ids)}", _CURES[state])
+    if not has_warned:
+        yield good("data sets", "; ".join([_summary(sets), *map(_not_whole, by_state, by_state.values())]))
+
+
+def set_rows(sets: Mapping[str, Any] | None) -> list[tuple[str, object]]:
+    """Return the rows of `node status`: how many sets are whole, and one row for each other set that the node names."""
+    if sets is None:
+        return [("data sets", "not counted")]
+    rows: list[tuple[str, object]] = [("data sets", _summary(sets))]
+    for item in sets["others"]:
+        author = f", key {item['author']}" if item["state"] == "not-mirrored" and sets["mirror"] else ""
+        rows.append(("not whole", f"{item['id']}: {_REASONS.get(item['state'], item['state'])}{author}"))
+    if unnamed := sets["total"] - sets["whole"] - len(sets["others"]):
+        rows.append(("not whole", f"{unnamed:,} more"))
+    return rows
+
+
+def _summary(sets: Mapping[str, Any]) -> str:
+    place = "on this mirror" if sets["mirror"] else "here"
+    return f"{sets['whole']:,} of {sets['total']:,} data sets {'is' if sets['whole'] == 1 else 'are'} whole {place}"
+
+
+def _not_whole(state: str, ids: list[str]) -> str:
+    more = " and others" if len(ids) > NAMED_IN_A_LINE else ""
+    return f"not whole: {', '.join(ids[:NAMED_IN_A_LINE])}{more} ({_REASONS.get(state, state)})"
