@@ -1566,6 +1566,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "TAKEN": "SEQUENCE_REFUSALS",
         "kept_in_outbox": "add_resume_advice",
     },
+    "node.client.submitting.file_upload": {"WHOLE_UPLOAD_CODES": "node.client._compat:WHOLE_UPLOAD_CODES"},
     "node.client.submitting.outbox": {"file_lock": "media.files.locks:file_lock", "Group": "OutboxBatch"},
     "node.client.submitting.statement_signing": {"known_network": "node.settings.data_dir:known_network"},
     "node.client.submitting.thumbnails_and_privacy_warnings": {"find_public": "already_public_warnings"},

@@ -77,6 +77,7 @@ def await_final(
 ) -> None:
     """Wait until the batches are final. With `all_blocks`, also wait for the chain's other recent registrations."""
     from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.node_requests import line_of
     from facechain.node.client.submitting.finality import wait_until_final
     from facechain.node.client.witnessing.overdue import explain_overdue
 
@@ -89,6 +90,7 @@ def await_final(
             found, advice = await explain_overdue(client, target.data_dir, checkpoints, overdue)
             say(f"warning: {found}; {advice}")
 
+        line_of(client).has_answered = True  # in the session that sent the batches
         return await wait_until_final(
             client, ids, timeout_seconds=target.timeout, all_blocks=all_blocks, on_overdue=warn
         )

@@ -21,11 +21,12 @@ def upload_files(
 ) -> ExitCode:
     """Upload the files of the copy at `path`, print what the node has of each batch, and return the exit code."""
     from facechain.node.client.base.api_tokens import ask_node
+    from facechain.node.client.base.node_requests import persistent_for
     from facechain.node.client.submitting.copy_upload import upload_copy
     from facechain.node.client.submitting.outbox import Outbox
 
     async def upload(client: NodeApi) -> UploadedCopy:
-        client, outbox = client.persistent_for(target.timeout), Outbox.of(target.data_dir)
+        client, outbox = persistent_for(client, target.timeout), Outbox.of(target.data_dir)
         return await upload_copy(client, outbox, path, attach=attach, dry_run=dry_run, on_progress=progress)
 
     with bars() as progress:

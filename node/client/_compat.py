@@ -14,6 +14,10 @@ if TYPE_CHECKING:
 
 KEY_CHARACTERS_MAX: Final = 255
 """The length up to which release 0.4.0 accepts a key. facechain has no limit now, but other programs may import this."""
+WHOLE_UPLOAD_CODES: Final = frozenset(
+    {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
+)
+"""The error codes with which release 0.3.0 ended an upload. `base.failures` decides that now."""
 
 
 async def find_visual_match(client: NodeApi, image: AuditedImage) -> Candidate | None:

@@ -16,12 +16,18 @@ needs_nginx = pytest.mark.skipif(
 )
 
 
-def nginx_command(folder, site, certified_name):
-    """Write the settings and `fullchain.pem` into `folder`, and return the command that runs nginx in the foreground."""
+def write_certificate(folder, certified_name):
+    """Write a self-signed certificate and its key into `folder`, and return their paths."""
     key = "ec -pkeyopt ec_paramgen_curve:prime256v1"  # Chromium accepts no Ed25519 certificate
     request = f"req -x509 -newkey {key} -nodes -subj /CN=node -addext subjectAltName={certified_name}"
     files = "-keyout privkey.pem -out fullchain.pem"
     subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
+    return folder / "fullchain.pem", folder / "privkey.pem"
+
+
+def nginx_command(folder, site, certified_name):
+    """Write the settings and `fullchain.pem` into `folder`, and return the command that runs nginx in the foreground."""
+    write_certificate(folder, certified_name)
     site = re.sub(r"/etc/letsencrypt/live/[^/]+|/var/www/html", str(folder), site)
     if "listen 443" not in site:  # the test has chosen a free port, and must open no other
         site = re.sub(r"listen \[::\].*", "", re.sub(r"(?ms)^server \{\n +listen 80;.*?^\}", "", site))

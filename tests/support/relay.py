@@ -15,7 +15,9 @@ Change = Callable[[str, bytes], bytes | web.Response]
 async def relay(url: str, change: Change) -> AsyncIterator[str]:
     async def forward(request: web.Request) -> web.Response:
         headers = {
-            name: request.headers[name] for name in ("Accept", "Content-Type") if name in request.headers
+            name: request.headers[name]
+            for name in ("Accept", "Authorization", "Content-Type")
+            if name in request.headers
         }
         sent = await request.read() or None
         async with session.request(

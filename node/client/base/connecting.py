@@ -56,6 +56,21 @@ class Connector:
                 raise failure
         raise NoRoute(by_proxy=errors[False], directly=errors[True])
 
+    @property
+    def uses_proxy(self) -> bool:
+        """Whether the last connection went through the proxy."""
+        return self._proxy is not None and not self._prefers_direct
+
+    async def bypass_proxy(self) -> bool:
+        """Stop using the proxy if the server can be reached directly, and return whether it can."""
+        try:
+            _, writer = await self._directly()
+        except OSError:
+            return False
+        writer.transport.abort()
+        self._proxy = None
+        return True
+
     async def _directly(self) -> Streams:
         async with asyncio.timeout(self._seconds):
             return await self._open(self._host, self._port, is_secure=self._is_secure)

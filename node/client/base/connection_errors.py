@@ -31,6 +31,14 @@ class ProxyRefusal(OSError):
         self.advice = advice
 
 
+class CallerTimeout(TimeoutError):
+    """The time that the caller allows for a request is over."""
+
+
+class ProxyBypassed(OSError):
+    """The user's proxy answered in the node's place, and the node can be reached directly."""
+
+
 class NoRoute(OSError):
     """Neither the proxy nor a direct connection reached the server."""
 
@@ -59,11 +67,27 @@ def unreachable(api: str, error: Exception, *, was_reached: bool) -> Unreachable
             f"{LOWEST_BYTES_PER_SECOND // 1024} KiB a second"
         )
         advice = CHECK_THE_LINE
-    elif was_reached and not is_refused(error):
+    elif was_reached and not _is_refused(error):
         message, advice = f"the connection to the node at {api} broke: {reason}", CHECK_THE_LINE
     else:
         message, advice = message + _proxy_note(api), START_THE_NODE
-    return UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
+    failure = UnreachableError(message, advice=advice).with_values(expected="an answer", got=reason)
+    failure.code = _code_of(error)
+    return failure
+
+
+def _code_of(error: BaseException | None) -> str:
+    from h11 import ProtocolError
+
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return "untrusted-certificate"
+    if isinstance(error, CallerTimeout):
+        return "caller-timeout"
+    if isinstance(error, ProxyBypassed):
+        return "proxy-bypassed"
+    is_broken = isinstance(error, ProtocolError | ConnectionError | ssl.SSLEOFError)
+    is_refused = isinstance(error, ConnectionRefusedError)
+    return "connection-dropped" if is_broken and not is_refused else "no-connection"
 
 
 def has_local_remedy(error: ClientError) -> bool:
@@ -75,14 +99,10 @@ def has_local_remedy(error: ClientError) -> bool:
 
 def is_dropped(error: Exception) -> bool:
     """Return whether a connection was made and then broke, so that the same request may well succeed."""
-    from h11 import ProtocolError
-
-    cause = error.__cause__
-    is_broken = isinstance(cause, ProtocolError | ConnectionError | ssl.SSLEOFError)
-    return is_broken and not isinstance(cause, ConnectionRefusedError)
+    return _code_of(error.__cause__) == "connection-dropped"
 
 
-def is_refused(cause: BaseException) -> bool:
+def _is_refused(cause: BaseException) -> bool:
     """Return whether the host has answered that nothing listens on the port."""
     return _reason(cause) == _reason(ConnectionRefusedError())
 

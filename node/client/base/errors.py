@@ -14,6 +14,8 @@ class ClientError(ErrorWithValues):
     """Base class of the errors that the client raises. `advice` says what the user can do about one."""
 
     exit_code = ExitCode.FAILED
+    code: str | None = None
+    """The reason as a program reads it, such as `object-quota` or `no-connection`. Every failed request has one."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None

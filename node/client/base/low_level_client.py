@@ -16,7 +16,7 @@ from urllib.parse import quote
 from .errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from .image_responses import PerceptualMatch, PerceptualSearch, Registration
 from .listing_responses import BatchImage, ImageStatus, RegisteredStep
-from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession, NotANode
+from .node_requests import MAX_ANSWER_BYTES, OCTETS, NodeRefused, NodeSession, NotANode, retries_of
 from .responses import (
     Account,
     AnswerError,
@@ -445,7 +445,7 @@ class NodeApi(NodeSession):
         """Download files in bulk. After a drop, return those that have arrived, or finish the first one by itself."""
         from facechain.node.wire.length_prefixed_files import split_cut_objects, split_objects
 
-        retries, download = self.retries(), Download()
+        retries, download = retries_of(self), Download()
         ask = partial(self._request, "POST", f"{path}/download", content_type=OCTETS, octets=True)
         while not download.has_advanced():
             try:

@@ -12,18 +12,18 @@ import time
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from copy import copy
-from functools import partial
+from functools import cached_property, partial
 from itertools import accumulate
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from facechain.node.wire.stall_limit import stall_limit
 
 from .connection_errors import START_THE_NODE as START_THE_NODE  # noqa: PLC0414 - exported
-from .connection_errors import unreachable
+from .connection_errors import CallerTimeout, ProxyBypassed, unreachable
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 from .node_url import base_url, without_credentials
 from .responses import AnswerError
-from .retries import CallerTimeout, Download, LineState, RequestSize, Retries, is_line_failure
+from .retries import Download, LineState, RequestSize, Retries
 
 if TYPE_CHECKING:
     from .transport import HttpResponse, HttpTransport
@@ -42,7 +42,7 @@ EVENT_SECONDS: Final = 45.0
 """An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
-DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
+DROP_DELAYS_SECONDS: Final = (0.0, 0.25, 0.5, 1.0, 4.0, 8.0, 10.0, 12.0)
 """The pauses after which a persistent session repeats a request that makes no progress. Then it gives up."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
@@ -56,12 +56,21 @@ LOCATION_CHARACTERS: Final = 200
 OCTETS: Final = "application/octet-stream"
 
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
-_BUSY: Final = frozenset({_TOO_MANY, 502, _UNAVAILABLE, 504})
-"""The statuses that a reverse proxy returns while it limits requests or cannot reach the node."""
+_PROXY_CODES: Final = {
+    408: "request-timeout",
+    413: "proxy-oversized",
+    _TOO_MANY: "proxy-busy",
+    **dict.fromkeys((502, _UNAVAILABLE, 504), "bad-gateway"),
+}
+"""The error codes for the statuses with which a reverse proxy answers in the node's place."""
+
+SessionT = TypeVar("SessionT", bound="NodeSession")
 
 
 class NodeRefused(RefusedError):
     """The node rejected the request. `code` is the reason, such as `bad-sequence`."""
+
+    code: str
 
     def __init__(self, code: str, message: str, *, retry_after_seconds: float | None = None) -> None:
         """`retry_after_seconds` is the node's `Retry-After` delay, if it sent one."""
@@ -93,6 +102,7 @@ class NotANode(UnreachableError, AnswerError):
         ClientError.__init__(self, message, advice=advice)
         self.with_values(expected="an answer of a facechain node", got=f"status {status}")
         self.status = status
+        self.code = _PROXY_CODES.get(status, "proxy-refused" if 300 <= status < 500 else "not-a-node")
 
 
 class NodeSession:
@@ -125,8 +135,7 @@ class NodeSession:
         self._patience_seconds = patience_seconds
         self._proxy_patience_seconds = max(patience_seconds, proxy_patience_seconds)
         self._transport: HttpTransport | None = None
-        self._line = LineState()
-        self.upload_size = RequestSize(FIRST_UPLOAD_BYTES, least=UPLOAD_BYTES_MIN, most=UPLOAD_BYTES_MAX)
+        self._line = LineState(RequestSize(FIRST_UPLOAD_BYTES, least=UPLOAD_BYTES_MIN, most=UPLOAD_BYTES_MAX))
 
     async def __aenter__(self) -> Self:
         from .transport import HttpTransport
@@ -149,13 +158,16 @@ class NodeSession:
 
     def persistent_for(self, seconds: float) -> Self:
         """Return a `persistent` view whose pauses for one request add up to less than `seconds`."""
-        view, count = self.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
-        view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - a copy of this object
-        return view
+        return persistent_for(self, seconds)
 
     def retries(self) -> Retries:
         """Return the repetitions for one transfer. There are none unless the session is persistent."""
-        return Retries(self._line, self._drop_delays_seconds)
+        return retries_of(self)
+
+    @cached_property
+    def upload_size(self) -> RequestSize:
+        """How many bytes go into one upload, which follows the speed of the line."""
+        return line_of(self).upload_size
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
@@ -220,7 +232,7 @@ class NodeSession:
         """
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock, download = asyncio.get_running_loop().time, download or Download()
-        started, retries = clock(), self.retries()
+        started, retries = clock(), retries_of(self)
         send = partial(self._send, method, path, media, query=query, body=body, content_type=content_type)
         while True:
             try:
@@ -229,13 +241,12 @@ class NodeSession:
             except ClientError as error:
                 if method == "GET" and self._request_seconds is None and download.has_advanced():
                     retries = Retries(self._line, DROP_DELAYS_SECONDS)
-                if not (is_line_failure(error) and retries.delays_seconds):
-                    await self._wait_as_told(error, clock() - started)
-                elif is_repeated:
-                    await retries.pause_or_raise(error)
-                    started = clock()
-                else:
+                if error.code == "proxy-bypassed" or await self._waited_as_told(error, clock() - started):
+                    continue
+                if not is_repeated:
                     raise
+                await retries.pause_or_raise(error)
+                started = clock()
 
     async def _exchange(
         self, request: str, send: Callable[..., AbstractAsyncContextManager[HttpResponse]], download: Download
@@ -245,7 +256,6 @@ class NodeSession:
         with self._connection_errors():
             try:
                 async with limit, send(more=download.range_headers(), stall_seconds=stall_seconds) as answer:
-                    self._line.on_answer()
                     await self._check(answer, request)
                     download.on_response(answer.status, answer.headers)
                     return await _read(request, answer, download.content, stall_seconds)
@@ -260,15 +270,16 @@ class NodeSession:
     def _stall_seconds(self) -> float | None:
         return REQUEST_SECONDS if self._request_seconds is None else None
 
-    async def _wait_as_told(self, error: ClientError, waited_seconds: float) -> None:
-        """Wait for the time in `Retry-After`. Raise `error` if it has none, or if the patience does not last."""
+    async def _waited_as_told(self, error: ClientError, waited_seconds: float) -> bool:
+        """Wait for the time in `Retry-After`. Return False if there is none, or if the patience does not last."""
         if not isinstance(error, NodeBusy | NodeRefused) or error.retry_after_seconds is None:
-            raise error
+            return False
         seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
         patience = self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
         if waited_seconds + seconds > patience:
-            raise error
+            return False
         await asyncio.sleep(seconds)
+        return True
 
     async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
         """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
@@ -307,10 +318,25 @@ class NodeSession:
         )
 
     async def _check(self, answer: HttpResponse, request: str) -> None:
-        """Raise the matching ClientError unless the response has a 2xx status."""
+        """Raise the matching ClientError unless the response has a 2xx status, and note whether the node sent it.
+
+        A proxy that inspects TLS sends its own error pages inside the tunnel. So if the first answer through the user's
+        proxy is not the node's, the node is tried directly.
+        """
+        self._line.was_reached, error = True, None
         if not _is_success(answer.status):
             content = await _read(request, answer, bytearray(), self._stall_seconds)
-            raise _response_error(request, answer.status, answer.headers, content)
+            error = _response_error(request, answer.status, answer.headers, content)
+        is_page = answer.headers.get("Content-Type", "").startswith("text/html")
+        if not (is_page or isinstance(error, NotANode | ProxyBusy)):
+            self._line.has_answered = True
+        elif answer.is_proxied and not self._line.has_answered and self._transport is not None:
+            if await self._transport.bypass_proxy():
+                raise ProxyBypassed("the proxy in HTTPS_PROXY answered in its place")
+            if error is not None:
+                error.message += "; that may be the proxy in HTTPS_PROXY, and a direct connection failed too"
+        if error is not None:
+            raise error
 
     @contextmanager
     def _connection_errors(self) -> Iterator[None]:
@@ -321,6 +347,27 @@ class NodeSession:
             yield
         except (ProtocolError, OSError) as error:
             raise unreachable(self.api, error, was_reached=self._line.was_reached) from error
+
+
+# A subclass of `NodeApi` may use the public names that were added after it was written for something else. The library
+# therefore calls the next three functions, and not the methods that return the same.
+
+
+def persistent_for(session: SessionT, seconds: float) -> SessionT:
+    """Return a `persistent` view of a session, whose pauses for one request add up to less than `seconds`."""
+    view, count = session.persistent(), sum(total < seconds for total in accumulate(DROP_DELAYS_SECONDS))
+    view._drop_delays_seconds = DROP_DELAYS_SECONDS[:count]  # noqa: SLF001 - this module's own class
+    return view
+
+
+def retries_of(session: NodeSession) -> Retries:
+    """Return the repetitions for one transfer. There are none unless the session is persistent."""
+    return Retries(line_of(session), session._drop_delays_seconds)  # noqa: SLF001 - this module's own class
+
+
+def line_of(session: NodeSession) -> LineState:
+    """Return what the requests of a session have learned about the line."""
+    return session._line  # noqa: SLF001 - this module's own class
 
 
 async def _read(url: str, answer: HttpResponse, content: bytearray, stall_seconds: float | None) -> bytes:
@@ -376,7 +423,14 @@ def _response_error(request: str, status: int, headers: Mapping[str, str], conte
     error = value.get("error") if isinstance(value, dict) else None
     if not isinstance(error, dict):
         return _proxy_error(request, status, headers)
-    code, message = str(error.get("code")), str(error.get("message"))
+    code = str(error.get("code"))
+    found = _node_error(status, code, str(error.get("message")), _retry_after(status, headers))
+    found.code = code
+    return found
+
+
+def _node_error(status: int, code: str, message: str, seconds: float | None) -> ClientError:
+    """Return the error for a node's refusal. `seconds` is its `Retry-After`."""
     if status == _UNAUTHORIZED:
         what = (
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"
@@ -385,7 +439,6 @@ def _response_error(request: str, status: int, headers: Mapping[str, str], conte
         return RefusedError(f"{code}: {cause}", advice=f"give the node's {what}, or its data directory")
     if status == _NOT_FOUND:
         return NotFoundError(f"{code}: {message}")
-    seconds = _retry_after(status, headers)
     if status == _UNAVAILABLE:
         busy = NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
         if code == "storage-unavailable":  # only the image store is down, and the message says what to do
@@ -396,9 +449,11 @@ def _response_error(request: str, status: int, headers: Mapping[str, str], conte
 
 def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
     """Return the error for a failure response that did not come from a node, such as one from a reverse proxy."""
-    if status in _BUSY:
+    if (code := _PROXY_CODES.get(status)) in {"proxy-busy", "bad-gateway"}:
         message = f"{request}: a server in front of the node answered with status {status}"
-        return ProxyBusy(message, retry_after_seconds=_retry_after(status, headers))
+        busy = ProxyBusy(message, retry_after_seconds=_retry_after(status, headers))
+        busy.code = code
+        return busy
     advice = "check the address, and the configuration of any reverse proxy in front of the node"
     if 300 <= status < 400 and "Location" in headers:
         target = without_credentials(headers["Location"])[:LOCATION_CHARACTERS]

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http import HTTPStatus
 from typing import Final
 
-from .connection_errors import is_dropped, is_refused
-from .errors import ClientError, UnreachableError
+from .errors import ClientError
+from .failures import Failure, failure_of, is_line_failure
 
 OUTAGE_SECONDS: Final = 60.0
 """A request that timed out is not repeated if the transfer has made no progress for this long since it first failed."""
@@ -22,18 +21,19 @@ PROGRESS_BYTES: Final = 2**14
 TARGET_SECONDS: Final = 5.0
 """How long a request should take: many round trips, and little to lose when the line drops."""
 
+pause = asyncio.sleep
+"""The sleep function used before a repetition, which tests replace."""
+
 
 class LineState:
     """What the requests of one session have learned about the line."""
 
-    was_reached = False
-    has_answered = False
-    """Whether the node has answered since a request last gave up."""
-    is_interrupted = False
-    """Whether a connection has broken since the last answer."""
-
-    def on_answer(self) -> None:
-        self.was_reached, self.has_answered, self.is_interrupted = True, True, False
+    def __init__(self, upload_size: RequestSize) -> None:
+        self.upload_size = upload_size
+        self.was_reached = False
+        """Whether any server has answered at the address, be it the node or a proxy in front of it."""
+        self.has_answered = False
+        """Whether the node itself has answered since a request last gave up."""
 
 
 class Retries:
@@ -51,42 +51,20 @@ class Retries:
         """Wait until a failed request may be repeated. Raise `error` if that cannot help, or has not helped."""
         if not self.delays_seconds or not is_line_failure(error):
             raise error
-        self._line.is_interrupted |= is_dropped(error)
         if not self._failures:
             self._first_failure_at = time.monotonic()
         if not self._is_worth_repeating(error):
             self._line.has_answered = False
             raise error
         self._failures += 1
-        await asyncio.sleep(self.delays_seconds[self._failures - 1])
+        await pause(self.delays_seconds[self._failures - 1])
 
     def _is_worth_repeating(self, error: ClientError) -> bool:
         if self._failures >= len(self.delays_seconds):
             return False
-        if not is_dropped(error) and time.monotonic() - self._first_failure_at >= OUTAGE_SECONDS:
-            return False
-        if not self._line.has_answered:
-            return is_dropped(error) and self._failures < QUICK_RETRIES
-        return self._line.is_interrupted or not is_refused(error.__cause__ or error)
-
-
-class CallerTimeout(TimeoutError):
-    """The time that the caller allows for a request is over."""
-
-
-def is_line_failure(error: ClientError) -> bool:
-    """Return whether a request or its answer did not get through, for a reason that may pass."""
-    if (
-        error.message.startswith("request-timeout:")
-        or getattr(error, "status", 0) == HTTPStatus.REQUEST_TIMEOUT
-    ):
-        return True
-    cause = error.__cause__
-    if not isinstance(error, UnreachableError) or isinstance(
-        cause, CallerTimeout | ssl.SSLCertVerificationError
-    ):
-        return False
-    return isinstance(cause, OSError) or is_dropped(error)
+        if failure_of(error) is Failure.DROPPED:
+            return self._line.has_answered or self._failures < QUICK_RETRIES
+        return self._line.has_answered and time.monotonic() - self._first_failure_at < OUTAGE_SECONDS
 
 
 class RequestSize:

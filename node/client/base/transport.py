@@ -36,6 +36,7 @@ class HttpResponse:
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
         }
+        self.is_proxied = line.is_proxied
         self._connection = line
 
     async def chunks(self) -> AsyncIterator[bytes]:
@@ -101,7 +102,7 @@ class HttpTransport:
     ) -> tuple[_HttpConnection, h11.Response]:
         while self._idle:
             connection = self._idle.pop()
-            if connection.is_closed():
+            if connection.is_closed() or connection.is_proxied != self._connector.uses_proxy:
                 connection.close()
                 continue
             try:
@@ -109,8 +110,12 @@ class HttpTransport:
             except ConnectionError:
                 if not may_repeat or request.method not in REPEATABLE:
                     raise
-        connection = _HttpConnection(*await self._connector.connect())
+        connection = _HttpConnection(*await self._connector.connect(), is_proxied=self._connector.uses_proxy)
         return connection, await connection.ask(request, body, stall_seconds)
+
+    async def bypass_proxy(self) -> bool:
+        """Send later requests directly, and not through the user's proxy. Return False if the server is not reached so."""
+        return await self._connector.bypass_proxy()
 
     async def close(self) -> None:
         """Close the idle connections."""
@@ -122,7 +127,10 @@ class HttpTransport:
 class _HttpConnection:
     """One keep-alive HTTP connection, which carries one request at a time."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_proxied: bool = False
+    ) -> None:
+        self.is_proxied = is_proxied
         self._reader, self._writer = reader, writer
         self._protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
@@ -167,12 +167,12 @@ def read_images(
 
 
 def read_image_files(
-    folder: BatchFolder, wanted: frozenset[bytes] | None = None
+    folder: BatchFolder, wanted: frozenset[bytes] | None = None, *, skip_changed: bool = False
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the file hash and bytes of each distinct image of a batch, in the batch's order.
 
     With `wanted`, read only the files with those hashes. Raise BatchRejected if a file has changed since the
-    batch was read.
+    batch was read, unless `skip_changed` is set.
     """
     sent: set[bytes] = set()
     known = folder.source
@@ -181,13 +181,23 @@ def read_image_files(
         for name, digest in zip(folder.names, folder.records.file_hashes(), strict=True):
             if digest in sent or (wanted is not None and digest not in wanted):
                 continue
-            data = source.read(name)
-            if sha256(data) != digest:
-                raise BatchRejected(
-                    f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
-                ).with_values(expected=f"SHA-256 {digest.hex()}", got="another file")
+            try:
+                data = _read_unchanged(source, name, digest)
+            except BatchRejected:
+                if skip_changed:
+                    continue
+                raise
             sent.add(digest)
             yield digest, data
+
+
+def _read_unchanged(source: Source, name: str, digest: bytes) -> bytes:
+    with suppress(KeyError):  # an archive no longer has it
+        if sha256(data := source.read(name)) == digest:
+            return data
+    raise BatchRejected(
+        f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
+    ).with_values(expected=f"SHA-256 {digest.hex()}", got="another file")
 
 
 def read_produced_file(path: Path, name: str, max_bytes: int) -> bytes:

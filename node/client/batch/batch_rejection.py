@@ -7,7 +7,7 @@ import zipfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO, Final
+from typing import IO
 
 from facechain.consensus.base.exit_codes import truncate
 from facechain.media.errors import GOT_CHARACTERS_MAX, FileRejected
@@ -19,7 +19,7 @@ from facechain.node.client.base.errors import UsageError
 class BatchRejected(UsageError, FileRejected):  # UsageError's attributes and message win
     """A folder, archive or file cannot be used as a batch of images."""
 
-    code: Final = "batch-rejected"
+    code: str = "batch-rejected"
 
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None

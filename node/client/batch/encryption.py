@@ -58,11 +58,11 @@ def read_encrypted_files(
     """Encrypt a batch's images with `key`, and yield the hash and bytes of each encrypted file.
 
     Identical files are yielded once. With `wanted`, only the encrypted files that have those hashes are
-    yielded.
+    yielded. A file that has changed since the batch was read is left out.
     """
     from facechain.consensus.base.hashing import sha256
 
-    sealed = (encrypt_image(data, key) for _, data in read_image_files(folder))
+    sealed = (encrypt_image(data, key) for _, data in read_image_files(folder, skip_changed=True))
     named = ((sha256(data), data) for data in sealed)
     found = (item for item in named if wanted is None or item[0] in wanted)
     # Stop reading once all wanted files are found.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from itertools import product
 from pathlib import Path
@@ -105,6 +105,14 @@ class HashedCopy:
         if self._tree is not None and source is self._tree:
             return self._tree.open(name)
         return io.BytesIO(source.read(name))
+
+    def read_images(self, wanted: Iterable[bytes]) -> Iterator[tuple[bytes, str, bytes]]:
+        """Yield the hash, name and bytes of each wanted file that the copy has, unless it has changed meanwhile."""
+        for digest in filter(self._places.__contains__, wanted):
+            source, name = self._places[digest]
+            with suppress(FileRejected):
+                if RecordedFile.of(data := source.read(name)).digest == digest:
+                    yield digest, name, data
 
     def registrations(self) -> Iterator[FolderRegistration]:
         """Yield what the copy's registration files say. Damaged ones are skipped."""

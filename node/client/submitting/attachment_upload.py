@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
 
-from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile, in_requests, pieces_of
+from facechain.media.dataset.attachments import RecordedFile, in_requests, pieces_of
 from facechain.media.dataset.file_list import FileList, FolderSummary, ListedFile
 from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.media.files.image_finder import join_names
@@ -22,10 +22,10 @@ from facechain.media.files.listed_paths import OWN_LIST
 from facechain.media.formats.identification import format_of
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
-from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.failures import Failure, FileChanged, failure_of
 
 from .label_upload import state_of
-from .pieces import attach_in_pieces, fitting_count
+from .pieces import attach_in_pieces, send_in_requests
 from .upload_result import ATTACHMENTS_HELD, ONLY_LIST_HELD, TAKES_NO_ATTACHMENTS, UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -66,12 +66,13 @@ class PublishedFiles:
     def close(self) -> None:
         self._stack.close()
 
-    def images(self, wanted: Collection[bytes], names: dict[bytes, str]) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the hash and bytes of each wanted image once, and note its path in `names`. Each step blocks."""
+    def images(self, wanted: Collection[bytes]) -> Iterator[tuple[bytes, str, bytes]]:
+        """Yield the hash, path and bytes of each wanted image once, except changed ones. Each step blocks."""
+        rest = set(wanted)
         for file in self.files:
-            if file.is_image and file.digest in wanted and file.digest not in names:
-                names[file.digest] = file.path
-                yield file.digest, _read(file, self.open)
+            if file.is_image and file.digest in rest and (data := _read(file, self.open)) is not None:
+                rest.remove(file.digest)
+                yield file.digest, file.path, data
 
 
 async def send_list(client: NodeApi, batch: bytes, folder: PublishedFiles) -> None:
@@ -109,15 +110,15 @@ async def send_folder(
 
 def not_uploaded(images: UploadResult, error: ClientError, subject: str) -> tuple[UploadResult, str]:
     """Return the result of a failed upload of attached files, and a warning that begins with `subject`."""
-    state, reason = state_of(error), error.diagnostics()
-    may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
-    if state is UploadState.NOT_TAKEN:
-        reason = TAKES_NO_ATTACHMENTS
-    retry = ". To try again, run `facechain submit --resume`" if may_pass else ""
-    result = replace(images, attachments=f"not uploaded: {reason}", attachments_failed=may_pass)
-    if not result.are_attachments_refused:
-        result = result.after(error)
-    return result, f"{subject} {result.attachments}{retry}"
+    failure = failure_of(error)
+    reason = TAKES_NO_ATTACHMENTS if failure is Failure.NOT_TAKEN else error.message
+    result = replace(
+        images,
+        attachments=f"not uploaded: {reason}",
+        attachments_failed=failure not in {Failure.ERASED, Failure.WITHDRAWN},
+        attachments_failure=failure,
+    )
+    return result.after(error), f"{subject} {result.attachments}"
 
 
 async def lacks_attachments(
@@ -145,64 +146,96 @@ async def send_attachments(
     open_file: Opener,
     on_bytes: Callable[[int], object] = lambda _done: None,
 ) -> list[str]:
-    """Upload those files that the node lacks, and return the paths of the images that it refuses. Raises ClientError."""
-    groups, refused, done = in_requests(files, _size_of, CHECKED_BYTES), list[str](), 0
+    """Upload those files that the node lacks, and return the paths of the images that it withholds.
 
-    def advance(size_bytes: int) -> None:
-        nonlocal done
-        done += size_bytes
-        on_bytes(done)
-
+    Raises ClientError. If a single file has changed or is refused, that happens after the others were sent.
+    """
+    upload, groups = (
+        _AttachmentUpload(client, batch, open_file, on_bytes),
+        in_requests(files, _size_of, CHECKED_BYTES),
+    )
     while asked := await in_thread(lambda: next(groups, None)):
-        offsets = await client.missing_attachments(batch, [file.content for file in asked])
+        await upload.send(asked)
+    if upload.changed:
+        raise changed_files(upload.changed)
+    if upload.refusal is not None:
+        raise upload.refusal
+    return upload.withheld
+
+
+def changed_files(names: Sequence[str]) -> FileChanged:
+    """Return the error for files that were not uploaded because they no longer have their signed hashes."""
+    return FileChanged(
+        f"these files are missing or have changed since they were signed: {join_names(names)}",
+        advice="if the change is meant, submit the folder again with --replaces; otherwise restore the files",
+    )
+
+
+class _AttachmentUpload:
+    """Sends a batch's attached files, and notes those that cannot be sent."""
+
+    def __init__(
+        self, client: NodeApi, batch: bytes, open_file: Opener, on_bytes: Callable[[int], object]
+    ) -> None:
+        self._client, self._batch, self._open_file, self._on_bytes = client, batch, open_file, on_bytes
+        self._done_bytes = 0
+        self._offsets: dict[bytes, int | None] = {}
+        self.withheld: list[str] = []
+        self.changed: list[str] = []
+        self.refusal: ClientError | None = None
+
+    async def send(self, asked: Sequence[ListedFile]) -> None:
+        """Ask the node which of these files it lacks, and send those."""
+        self._offsets = offsets = await self._client.missing_attachments(
+            self._batch, [file.content for file in asked]
+        )
         for file in asked:
-            if offsets.get(file.digest, 0) is None and await in_thread(_is_image_or_gone, file, open_file):
-                refused.append(file.path)
+            if offsets.get(file.digest, 0) is None and await in_thread(
+                _is_image_or_gone, file, self._open_file
+            ):
+                self.withheld.append(file.path)
                 del offsets[file.digest]
-        lacking = {file.digest: file for file in asked if file.digest in offsets}.values()
-        advance(sum(map(_size_of, asked)) - sum(map(_size_of, lacking)))
-        rest, retries = list(lacking), client.retries()
-        while rest:
-            if not (count := fitting_count(map(_size_of, rest), min(client.upload_size.value, PIECE_BYTES))):
-                file = rest.pop(0)
-                if not await _send_large(
-                    client, batch, file, open_file, offset=offsets[file.digest] or 0, advance=advance
-                ):
-                    refused.append(file.path)
-                continue
-            contents = await in_thread(_read_all, rest[:count], open_file)
-            try:
-                with client.upload_size.measuring(sum(map(len, contents))):
-                    left = await client.put_attachments(batch, contents)
-            except ClientError as error:
-                await retries.pause_or_raise(error)
-                continue
-            retries.reset()
-            refused += (file.path for file in rest[:count] if file.digest in left)
-            advance(sum(map(len, contents)))
-            del rest[:count]
-    return refused
+        lacking = list({file.digest: file for file in asked if file.digest in offsets}.values())
+        self._advance(sum(map(_size_of, asked)) - sum(map(_size_of, lacking)))
+        await send_in_requests(
+            self._client,
+            lacking,
+            size_of=_size_of,
+            put=self._put,
+            put_in_pieces=self._put_in_pieces,
+            on_refusal=self._note_refusal,
+        )
 
+    def _advance(self, size_bytes: int) -> None:
+        self._done_bytes += size_bytes
+        self._on_bytes(self._done_bytes)
 
-async def _send_large(
-    client: NodeApi,
-    batch: bytes,
-    file: ListedFile,
-    open_file: Opener,
-    *,
-    offset: int,
-    advance: Callable[[int], None],
-) -> bool:
-    """Send a file in pieces, from `offset` on. Return False if the node refuses the image."""
-    try:
+    async def _put(self, files: Sequence[ListedFile]) -> None:
+        read = await in_thread(lambda: {file: _read(file, self._open_file) for file in files})
+        contents = [data for data in read.values() if data is not None]
+        left = await self._client.put_attachments(self._batch, contents) if contents else ()
+        self.changed += (file.path for file, data in read.items() if data is None)
+        self.withheld += (file.path for file in files if file.digest in left)
+        self._advance(sum(map(_size_of, files)))
+
+    async def _put_in_pieces(self, file: ListedFile) -> bool:
         with ExitStack() as stack:
-            stream = await in_thread(_open_checked, stack, file, open_file)
-            await attach_in_pieces(client, batch, file.content, stream, offset=offset, advance=advance)
-    except NodeRefused as error:
-        if error.code != "image-withheld":
-            raise
-        return False
-    return True
+            if (stream := await in_thread(_open_checked, stack, file, self._open_file)) is None:
+                self.changed.append(file.path)
+            else:
+                offset = self._offsets[file.digest] or 0
+                await attach_in_pieces(
+                    self._client, self._batch, file.content, stream, offset=offset, advance=self._advance
+                )
+        return True
+
+    def _note_refusal(self, file: ListedFile, error: ClientError) -> None:
+        if failure_of(error) in {Failure.ERASED, Failure.WITHDRAWN}:  # that concerns all files of the batch
+            raise error
+        if error.code == "image-withheld":
+            self.withheld.append(file.path)
+        elif self.refusal is None:
+            error.message, self.refusal = f"{file.path}: {error.message}", error
 
 
 def _is_image_or_gone(file: ListedFile, open_file: Opener) -> bool:
@@ -216,34 +249,18 @@ def _size_of(file: ListedFile) -> int:
     return file.size_bytes
 
 
-def _open_checked(stack: ExitStack, file: ListedFile, open_file: Opener) -> IO[bytes]:
-    """Hash a large file before its first piece leaves, since only the listed content was meant to be published."""
-    try:
+def _open_checked(stack: ExitStack, file: ListedFile, open_file: Opener) -> IO[bytes] | None:
+    """Open a large file, unless it has changed. It is hashed first, since only the listed content may be published."""
+    with suppress(ClientError, KeyError):  # the folder or the archive no longer has it
         stream = stack.enter_context(open_file(file.path))
-    except KeyError:  # an archive no longer has it
-        raise _changed(file) from None
-    if RecordedFile.of_pieces(pieces_of(stream)) != file.content:
-        raise _changed(file)
-    return stream
+        if RecordedFile.of_pieces(pieces_of(stream)) == file.content:
+            return stream
+    return None
 
 
-def _read_all(files: Sequence[ListedFile], open_file: Opener) -> list[bytes]:
-    return [_read(file, open_file) for file in files]
-
-
-def _read(file: ListedFile, open_file: Opener) -> bytes:
-    try:
-        with open_file(file.path) as stream:
-            data = stream.read(file.size_bytes + 1)
-    except KeyError:
-        raise _changed(file) from None
-    if RecordedFile.of(data) != file.content:
-        raise _changed(file)
-    return data
-
-
-def _changed(file: ListedFile) -> ClientError:
-    return ClientError(
-        f"{file.path} has changed since its folder was signed",
-        advice="restore it, or submit the folder again as a new version",
-    )
+def _read(file: ListedFile, open_file: Opener) -> bytes | None:
+    """Return a listed file, or None if it is missing or has changed."""
+    with suppress(ClientError, KeyError), open_file(file.path) as stream:
+        if RecordedFile.of(data := stream.read(file.size_bytes + 1)) == file.content:
+            return data
+    return None

@@ -1,7 +1,7 @@
 """Uploads what a batch has besides its statements: its file list, images or thumbnails, labels, attachments and model.
 
-A failure is noted in the result and not raised, because the registration stands without the files. After a failed
-transfer, the remaining steps wait for the next run.
+A failure is noted in the result and not raised, because the registration stands without the files. The remaining
+steps are still tried, unless the line is down.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.failures import FileChanged
 
 from .attachment_erasure import erasure_name
 from .attachment_upload import PublishedFiles, send_folder, send_list
@@ -71,10 +72,11 @@ class BatchUpload:
             await self._send_model()
             return
         if listed is None:
-            await self._send_images_only(
-                "the outbox has lost the file list; submit the folder with --upload-only"
+            lost = FileChanged(
+                "the outbox has lost the file list", advice="submit the folder again with --upload-only"
             )
-            self.result = replace(self.result, attachments_failed=True)
+            await self._send_images_only(lost.message)
+            self.result = replace(self.result, attachments_failed=True).after(lost)
             return
         with closing(listed):
             if await in_thread(self._are_attachments_erased):
@@ -86,7 +88,7 @@ class BatchUpload:
                 await self._send_objects()
             finally:
                 self.result = replace(self.result, attachments=_INTERRUPTED, attachments_failed=True)
-            if self.result.transfer_error is not None:
+            if self.result.is_line_down:
                 return
             self.result, warning = await send_folder(
                 self.client, self.first_part.id or first, listed, self.result, self.on_progress
@@ -112,7 +114,7 @@ class BatchUpload:
                 self.result, attachments="not uploaded: it was erased", attachments_failed=False
             )
             return
-        if self.result.transfer_error is not None:
+        if self.result.is_line_down:
             return
         self.result, warning = await send_model(
             self.client, first, model, folder=self._path, images=self.result, on_progress=self.on_progress
@@ -166,7 +168,7 @@ class BatchUpload:
         images = self.result
         if erased.isdisjoint((erasure_name(self.group), *self.group.records().file_hashes())):
             self.result = replace(images, labels=f"not uploaded, because {_INTERRUPTED}", labels_failed=True)
-            if images.transfer_error is not None:
+            if images.is_line_down:
                 return
             self.result = await send_labels(self.client, first, recorded, self._path, images)
         else:

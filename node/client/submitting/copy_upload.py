@@ -7,7 +7,7 @@ is written to the outbox or the copy, and the batch keeps its link.
 from __future__ import annotations
 
 import io
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 from facechain.consensus.audit.batch_versions import version_key
-from facechain.consensus.base.hashing import sha256
 from facechain.consensus.withhold_or_erase_requests import Publication
 from facechain.media.dataset.attachments import in_requests
 from facechain.media.dataset.file_list import FileList
@@ -23,14 +22,14 @@ from facechain.media.dataset.title import safe_title, title_in
 from facechain.media.files.image_finder import join_names
 from facechain.media.files.listed_paths import OWN_LIST
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import ClientError, ExitCode, NotFoundError, RefusedError
+from facechain.node.client.base.errors import ExitCode, NotFoundError, RefusedError
 from facechain.node.client.base.links import batch_link
 from facechain.node.client.batch.hashed_copy import HashedCopy, open_copy
 
 from .attachment_upload import CHECKED_BYTES, send_attachments
 from .batch_parts import registered_parts
 from .copied_batches import BatchSearch, CopiedBatch
-from .file_upload import Progress, removed_files, send_images
+from .file_upload import ImageUpload, Progress, removed_files
 from .upload_result import UploadState
 
 if TYPE_CHECKING:
@@ -273,7 +272,9 @@ class _BatchRepair:
         if self._dry_run or not names:
             self._uploaded += len(names)
             return
-        result = await send_images(client, self._read_images(names), names, self._on_progress)
+        upload = ImageUpload(client, list(names), self._on_progress)
+        await upload.run(copy.read_images(names), names.items())
+        result = await upload.result()
         if (failure := result.failure()) is not None:
             raise failure
         self._uploaded += result.sent
@@ -287,14 +288,6 @@ class _BatchRepair:
             if file.path == OWN_LIST and file.digest in texts
         )
         return {file.digest: file.path for data in lists for file in FileList.of(data) if file.is_image}
-
-    def _read_images(self, names: dict[bytes, str]) -> Iterator[tuple[bytes, bytes]]:
-        for digest, name in names.items():
-            with self._copy.open(digest) as stream:
-                data = stream.read()
-            if sha256(data) != digest:
-                raise ClientError(f"{name} has changed since it was read", advice="run the command again")
-            yield digest, data
 
     async def _send_attachments(self, files: Sequence[ListedFile], *, can_ask: bool = True) -> int:
         """Upload those of `files` that the node lacks, and return how many they are.

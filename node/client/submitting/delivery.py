@@ -22,11 +22,17 @@ from facechain.consensus.enums_and_permissions import Kind
 from facechain.consensus.withhold_or_erase_requests import Erasure, Publication
 from facechain.media.dataset.attachments import ATTACHMENTS_RECORD
 from facechain.node.client.base.asyncio_bridge import in_thread
-from facechain.node.client.base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.errors import (
+    CheckFailedError,
+    ClientError,
+    NotFoundError,
+    RefusedError,
+    UnreachableError,
+)
+from facechain.node.client.base.failures import is_line_failure
 from facechain.node.client.base.links import batch_link
-from facechain.node.client.base.node_requests import NodeRefused
+from facechain.node.client.base.node_requests import NodeRefused, persistent_for, retries_of
 from facechain.node.client.base.responses import Receipt
-from facechain.node.client.base.retries import is_line_failure
 
 from .attachment_erasure import erasure_name
 from .batch_parts import clustering_details, registered_parts
@@ -132,7 +138,7 @@ class BatchDelivery:
         self._lineage = lineage
         self._on_warning = on_warning
         self._with_objects = with_objects
-        self._client = client.persistent_for(timeout_seconds)
+        self._client = persistent_for(client, timeout_seconds)
         self._outbox = outbox
         self._group = group
         self._open_key = open_key
@@ -174,9 +180,7 @@ class BatchDelivery:
         try:
             await self._submit_all()
             await self._upload_and_wait(wait)
-            if (
-                wait and self._upload.result.transfer_error is None
-            ):  # a withdrawal may have been mined meanwhile
+            if wait and not self._upload.result.is_line_down:  # a withdrawal may have been mined meanwhile
                 for index in self._removed:
                     self._removed[index] = await removed_images(
                         self._client, self._part_items[index].id or b""
@@ -191,7 +195,9 @@ class BatchDelivery:
             await in_thread(self._save_receipt, is_finished=is_finished)
         upload = self._upload.result
         if self.draft.sealed and upload.failed:
-            raise upload.failure() or RefusedError(
+            if isinstance(failure := upload.failure(), UnreachableError):
+                raise failure
+            raise RefusedError(
                 f"{upload.failed} of the encrypted files were not uploaded, so viewers cannot open "
                 f"them: {upload.skipped}"
             )
@@ -658,7 +664,7 @@ class BatchDelivery:
 
     async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement. Repeat it after `Retry-After` until the deadline, and in pieces after a drop."""
-        retries, submit = self._client.retries(), self._client.submit
+        retries, submit = retries_of(self._client), self._client.submit
         while True:
             try:
                 return await submit(statement)
@@ -668,11 +674,7 @@ class BatchDelivery:
                     await retries.pause_or_raise(error)
                     if await statement_in_pieces(self._client, statement):
                         submit = self._client.submit_uploaded
-                elif (
-                    submit != self._client.submit
-                    and isinstance(error, NodeRefused)
-                    and error.code == "wrong-offset"
-                ):
+                elif submit != self._client.submit and error.code == "wrong-offset":
                     submit = self._client.submit  # the node has lost the pieces
                 elif seconds is None or seconds > self._seconds_left():
                     raise

@@ -3,31 +3,30 @@
 Plain files are shown in the node's explorer. Encrypted files are for the keys that are granted access to
 them.
 
-Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not
-stop the others; a failure of the node does. Either is reported in the result and not raised.
+Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses, or that has
+changed, does not stop the others; a failure of the node does. Either is reported in the result and not raised.
 """
 
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from facechain.consensus.withhold_or_erase_requests import FileState
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
+from facechain.node.client.base.failures import Failure, FileChanged, failure_of, is_line_failure
 from facechain.node.client.base.low_level_client import LOOK_UPS_PER_REQUEST
-from facechain.node.client.base.node_requests import NodeRefused, NotANode
-from facechain.node.client.base.retries import is_line_failure
+from facechain.node.client.base.node_requests import NodeRefused
 from facechain.node.wire.limits import MAX_FILE_BYTES
 
-from .pieces import fitting_count, image_in_pieces
+from .attachment_upload import changed_files
+from .pieces import image_in_pieces, send_in_requests
 from .upload_result import UploadResult, UploadState
 
 if TYPE_CHECKING:
@@ -53,24 +52,11 @@ SMALLEST_LIMIT_BYTES: Final = 2**20
 REFUSED_NAMED_MAX: Final = 3
 """Maximum number of refused files that an upload's result lists by name."""
 
-WHOLE_UPLOAD_CODES: Final = frozenset(
-    {
-        "object-quota",
-        "object-folder",
-        "not-registered",
-        "not-published",
-        "request-timeout",
-        "wrong-offset",
-        "internal",
-    }
-)
-"""Error codes with which a node rejects the upload as a whole, rather than one file. They end the upload."""
-
 SUBMIT_LIST_AGAIN: Final = "to upload them, let the program submit the same list again"
 
 Progress = Callable[[str, int, int], None]
-_File: TypeAlias = tuple[bytes, bytes]
-"""An image file as its file hash and its bytes."""
+_File: TypeAlias = tuple[bytes, str, bytes]
+"""An image file as its file hash, its name and its bytes."""
 
 
 async def send_objects(
@@ -92,80 +78,61 @@ async def send_objects(
     Return an `UploadResult` as JSON.
     """
     unique = [digest for digest in dict.fromkeys(records.file_hashes()) if digest not in erased]
-    upload = _Upload(client, len(unique), on_progress)
+    upload = ImageUpload(client, unique, on_progress)
     try:
         missing = await client.missing_objects(unique) if unique else frozenset()
-        if (
-            missing
-            and is_repeat
-            and (removed := await removed_files(client, filter(missing.__contains__, unique), on_progress))
-        ):
-            missing, erased = missing - removed, erased | removed
-            unique = [digest for digest in unique if digest not in removed]
-            upload = _Upload(client, len(unique), on_progress)
+        if missing and is_repeat:
+            removed = await removed_files(client, filter(missing.__contains__, unique), on_progress)
+            upload = ImageUpload(client, [digest for digest in unique if digest not in removed], on_progress)
         if missing is not None:
-            upload.count(len(unique) - len(missing))
-            if not missing:
-                return upload.result()
-        wanted = frozenset(unique) if missing is None else missing
+            upload.count([digest for digest in unique if digest not in missing])
+        if not (wanted := frozenset(upload.unsent)):
+            return (await upload.result()).to_json()
+        run = partial(upload.run, takes_groups=missing is not None)
         if listed is not None:
-            files = listed.images(wanted, upload.names)
-        else:
+            await run(listed.images(wanted), ((file.digest, file.path) for file in listed.files))
+        elif folder is not None or content_key is not None or draft.is_list:
             folder = folder or await read_again(draft)
-            hashes, read = _file_reader(
-                draft, records, folder, content_key, remaining=unique if erased else None
-            )
-            upload.names = dict(zip(hashes, folder.names, strict=True))
-            files = read(folder, wanted=wanted)
-        if missing is None:
-            await upload.run(([file] for file in files), UPLOADS_AT_ONCE)
+            files = _read_folder(draft, folder, content_key, wanted)
+            hashes = (folder.records if content_key is None else records).file_hashes()
+            names = dict(zip(hashes, folder.names, strict=True))
+            await run(((digest, names[digest], data) for digest, data in files), names.items())
         else:
-            await upload.run(_groups(files), GROUPS_AT_ONCE)
+            await _send_by_hash(upload, Path(draft.path), takes_groups=missing is not None)
     except ClientError as error:
-        if error.message.startswith("objects-disabled") and content_key is None:  # retrying cannot help
+        if failure_of(error) is Failure.NOT_TAKEN and content_key is None:  # retrying cannot help
             return UploadResult(skipped=error.diagnostics()).to_json()
         upload.stop(error)
-    await upload.recount(unique)
-    return upload.result()
+    return (await upload.result()).to_json()
 
 
-async def send_images(
-    client: NodeApi, files: Iterator[_File], names: dict[bytes, str], on_progress: Progress
-) -> UploadResult:
-    """Upload image files that the node is known to lack. `names` has the name of each by its hash."""
-    upload = _Upload(client, len(names), on_progress)
-    upload.names = names
-    await upload.run(_groups(files), GROUPS_AT_ONCE)
-    await upload.recount(list(names))
-    return UploadResult.from_json(upload.result())
+async def _send_by_hash(upload: ImageUpload, path: Path, *, takes_groups: bool) -> None:
+    """Continue an upload from a folder that was signed earlier. Its images need not be decoded again."""
+    from facechain.node.client.batch.hashed_copy import open_copy
+
+    if not await in_thread(path.exists):
+        raise FileChanged(
+            f"{path} no longer exists",
+            advice="restore it, or run `facechain submit --batch COPY --upload-only`",
+        )
+    with ExitStack() as stack:
+        copy = await in_thread(stack.enter_context, open_copy(path, lambda *_: None))
+        await upload.run(copy.read_images(list(upload.unsent)), (), takes_groups=takes_groups)
 
 
-def _file_reader(
-    draft: Draft,
-    records: Records,
-    folder: BatchFolder,
-    content_key: bytes | None,
-    *,
-    remaining: list[bytes] | None,
-) -> tuple[list[bytes], Callable[..., Iterator[_File]]]:
-    """Return the registered hashes of the files in `folder`, and the function that reads them for the upload.
-
-    If files were erased, `remaining` has the others. Raise ClientError if the folder has another batch.
-    """
+def _read_folder(
+    draft: Draft, folder: BatchFolder, content_key: bytes | None, wanted: frozenset[bytes]
+) -> Iterator[tuple[bytes, bytes]]:
+    """Return the hash and bytes of each wanted file as it is uploaded, leaving out those that have changed."""
     from facechain.node.client.batch.batch_reader import read_image_files
 
-    hashes, is_same, read = records.file_hashes(), folder.records == records, read_image_files
-    if content_key is not None:
-        from facechain.node.client.batch.encryption import read_encrypted_files
+    if content_key is None:
+        return read_image_files(folder, wanted, skip_changed=True)
+    from facechain.node.client.batch.encryption import read_encrypted_files
 
-        is_same = folder.manifest_hash == draft.manifest_hash
-        read = partial(read_encrypted_files, content_key)
-    elif remaining is not None:  # the user may have deleted the erased files too
-        hashes = folder.records.file_hashes()
-        is_same = set(remaining) <= set(hashes)
-    if not is_same:
-        raise ClientError(f"{draft.path} now contains a different batch")
-    return hashes, read
+    if folder.manifest_hash != draft.manifest_hash:
+        raise FileChanged(f"{draft.path} now contains a different batch", advice="restore its files")
+    return read_encrypted_files(content_key, folder, wanted)
 
 
 async def removed_files(
@@ -216,7 +183,7 @@ async def read_again(draft: Draft) -> BatchFolder:
     from facechain.node.client.batch.batch_reader import read_batch
 
     if draft.is_list:
-        raise ClientError(
+        raise FileChanged(
             "a program passed these images as a list, and the outbox keeps only their hashes",
             advice=SUBMIT_LIST_AGAIN,
         )
@@ -233,29 +200,29 @@ async def max_file_bytes(client: NodeApi) -> int:
     return limit if isinstance(limit, int) else MAX_FILE_BYTES
 
 
-class _Upload:
-    """Uploads groups of image files concurrently, and counts those that were sent and refused."""
+class ImageUpload:
+    """Uploads image files in parallel requests, and notes which were sent, refused or not found."""
 
-    def __init__(self, client: NodeApi, total: int, on_progress: Progress) -> None:
-        self.names: dict[bytes, str] = {}
-        self._client = client
-        self._total = total
-        self._on_progress = on_progress
-        self._sent = 0
-        self._settled: set[bytes] = set()
-        """The files of the current groups that the node has taken or refused."""
-        self._not_shared = 0
+    def __init__(self, client: NodeApi, hashes: Sequence[bytes], on_progress: Progress) -> None:
+        """`hashes` names each file that the node is to have, once."""
+        self._client, self._hashes, self._on_progress = client, hashes, on_progress
+        self.unsent = dict.fromkeys(hashes)
+        """The files that the node has neither taken nor refused so far, in order."""
+        self._sent = self._not_shared = 0
         self._refused: list[str] = []
         self._failure: ClientError | None = None
         self._takes_pieces = True
         self._max_bytes: int | None = None
 
-    async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
-        """Upload each list of files in `groups`, with `at_once` concurrent requests.
+    async def run(
+        self, files: Iterator[_File], names: Iterable[tuple[bytes, str]], *, takes_groups: bool = True
+    ) -> None:
+        """Upload `files`, each step of which may block. Errors from reading them are raised to the caller.
 
-        Errors from reading the files are raised to the caller.
+        An unsent file that is not among them has changed, and the result calls it by its entry in `names`.
         """
-        reading = asyncio.Lock()
+        groups, reading = _groups(files) if takes_groups else ([file] for file in files), asyncio.Lock()
+        at_once = GROUPS_AT_ONCE if takes_groups else UPLOADS_AT_ONCE
         workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
         try:
             await asyncio.gather(*workers)
@@ -263,35 +230,36 @@ class _Upload:
             for worker in workers:
                 worker.cancel()
             await asyncio.gather(*workers, return_exceptions=True)
+        if self.unsent and self._failure is None:
+            known = await in_thread(lambda: {digest: name for digest, name in names if digest in self.unsent})
+            self.stop(changed_files([known.get(digest, f"image {digest.hex()}") for digest in self.unsent]))
 
-    def count(self, files: int) -> None:
-        """Add `files` to the count of files that the node holds, and report the progress."""
-        self._sent += files
-        self._on_progress("images", self._sent, self._total)
+    def count(self, hashes: Sequence[bytes]) -> None:
+        """Note that the node has these files, and report the progress."""
+        for digest in hashes:
+            del self.unsent[digest]
+        self._sent += len(hashes)
+        self._on_progress("images", self._sent, len(self._hashes))
 
     def stop(self, error: ClientError) -> None:
         """Abort the upload, and keep the first error as the reason."""
         self._failure = self._failure or error
 
-    async def recount(self, hashes: list[bytes]) -> None:
-        """If the upload failed, ask the node how many files it has, since it may have kept some of the last request."""
+    async def result(self) -> UploadResult:
+        """Return the summary. After a failure the node is asked, since it may have kept some of the last request."""
+        total = len(self._hashes)
         if self._failure is not None and not is_line_failure(self._failure):
             with suppress(ClientError):
-                if (missing := await self._client.missing_objects(hashes)) is not None:
-                    self._sent = self._total - len(missing)
-
-    def result(self) -> dict[str, Any]:
-        """Return the summary of the upload, as `send_objects` does."""
+                if (missing := await self._client.missing_objects(self._hashes)) is not None:
+                    self._sent = total - len(missing)
         result = UploadResult(sent=self._sent, not_shared=self._not_shared)
         reasons = [self._failure.diagnostics()] if self._failure else []
         reasons += self._refused[:REFUSED_NAMED_MAX]
         if len(self._refused) > REFUSED_NAMED_MAX:
             reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
-        if reasons and self._sent < self._total:
-            result = replace(result, failed=self._total - self._sent, skipped="; ".join(reasons)).after(
-                self._failure
-            )
-        return result.to_json()
+        if reasons and self._sent < total:
+            return replace(result, failed=total - self._sent, skipped="; ".join(reasons)).after(self._failure)
+        return result
 
     async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
         while self._failure is None:
@@ -300,90 +268,60 @@ class _Upload:
             if not group:
                 return
             try:
-                await self._send_all([file for file in group if await self._fits(*file)])
+                await send_in_requests(
+                    self._client,
+                    [file for file in group if await self._fits(file)],
+                    size_of=lambda file: len(file[2]),
+                    put=self._put,
+                    put_in_pieces=self._put_in_pieces,
+                    on_refusal=lambda file, error: self._note_refusal(file, f": {error.diagnostics()}"),
+                )
             except ClientError as error:
                 self.stop(error)
 
-    async def _fits(self, digest: bytes, data: bytes) -> bool:
-        """Return whether the file `data` is within the node's size limit. If not, record it as refused.
-
-        `digest` is the file's hash. Sending a larger file may make the node drop the connection.
-        """
-        if len(data) <= SMALLEST_LIMIT_BYTES:
+    async def _fits(self, file: _File) -> bool:
+        """Return whether a file is within the node's size limit, since a larger one may make it drop the connection."""
+        if (size_bytes := len(file[2])) <= SMALLEST_LIMIT_BYTES:
             return True
         if self._max_bytes is None:
             self._max_bytes = await max_file_bytes(self._client)
-        if len(data) > self._max_bytes:
-            self._refused.append(
-                f"{self.names[digest]} has {len(data):,} bytes, and the node accepts at most "
-                f"{self._max_bytes:,} (its setting max_image_mib)"
-            )
-        return len(data) <= self._max_bytes
+        if size_bytes > self._max_bytes:
+            limit = f"the node accepts at most {self._max_bytes:,} (its setting max_image_mib)"
+            self._note_refusal(file, f" has {size_bytes:,} bytes, and {limit}")
+        return size_bytes <= self._max_bytes
 
-    async def _send_all(self, files: list[_File]) -> None:
-        """Send files in as many requests as the line needs."""
-        retries = self._client.retries()
-        while files and self._failure is None:
-            count = fitting_count((len(data) for _, data in files), self._client.upload_size.value)
-            if count < len(files):  # requests of equal size would end together, and leave the line idle
-                count = random.randint((count + 1) // 2, count)  # noqa: S311
-            is_in_pieces = not count and self._takes_pieces
-            try:
-                await self._send(files[: count or 1])
-                retries.reset()
-            except ClientError as error:
-                if is_in_pieces and self._takes_pieces:  # the pieces were repeated already
-                    raise
-                await retries.pause_or_raise(error)
-            settled = self._settled.intersection(digest for digest, _ in files)
-            files = [file for file in files if file[0] not in settled]
-            self._settled -= settled
-
-    async def _put(self, files: list[_File]) -> None:
-        client, size_bytes = self._client, sum(len(data) for _, data in files)
-        if len(files) == 1 and size_bytes > client.upload_size.value and self._takes_pieces:
-            if await image_in_pieces(client, *files[0]):
-                return
-            self._takes_pieces = False
-        with client.upload_size.measuring(size_bytes):
-            if len(files) == 1:
-                await client.put_object(*files[0])
-            else:
-                await client.put_objects([data for _, data in files])
-
-    async def _send(self, files: list[_File]) -> None:
-        """Send files in one request. If the node refuses one of them, find it by bisection and send the others."""
-        try:
-            await self._put(files)
-        except ClientError as error:
-            if not _is_about_a_file(error):
-                raise
-            if len(files) == 1:
-                self._refused.append(f"{self.names[files[0][0]]}: {error.diagnostics()}")
-            else:
-                await self._send(files[: len(files) // 2])
-                await self._send(files[len(files) // 2 :])
+    async def _put(self, files: Sequence[_File]) -> None:
+        if len(files) == 1:
+            await self._client.put_object(files[0][0], files[0][2])
         else:
-            self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, data in files)
-            self.count(len(files))
-        self._settled.update(digest for digest, _ in files)
+            await self._client.put_objects([data for _, _, data in files])
+        self._note_sent(files)
 
+    async def _put_in_pieces(self, file: _File) -> bool:
+        if self._takes_pieces and await image_in_pieces(self._client, file[0], file[2]):
+            self._note_sent([file])
+            return True
+        self._takes_pieces = False
+        return False
 
-def _is_about_a_file(error: ClientError) -> bool:
-    if isinstance(error, NotANode):  # a reverse proxy may have a lower limit than the node
-        return error.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
-    return isinstance(error, NodeRefused) and error.code not in WHOLE_UPLOAD_CODES
+    def _note_sent(self, files: Sequence[_File]) -> None:
+        self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, _, data in files)
+        self.count([digest for digest, _, _ in files])
+
+    def _note_refusal(self, file: _File, reason: str) -> None:
+        del self.unsent[file[0]]
+        self._refused.append(file[1] + reason)
 
 
 def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
     """Split image files into groups, within the limits on file count and total bytes."""
     group: list[_File] = []
     size = 0
-    for digest, data in files:
-        if group and (size + len(data) > GROUP_BYTES or len(group) == GROUP_IMAGES):
+    for file in files:
+        if group and (size + len(file[2]) > GROUP_BYTES or len(group) == GROUP_IMAGES):
             yield group
             group, size = [], 0
-        group.append((digest, data))
-        size += len(data)
+        group.append(file)
+        size += len(file[2])
     if group:
         yield group

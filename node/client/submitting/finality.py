@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from facechain.node.client.base.errors import CheckFailedError
+from facechain.node.client.base.node_requests import persistent_for
 
 from .statement_signing import status_if_held
 
@@ -37,7 +38,7 @@ async def wait_until_final(
         CheckFailedError: the timeout expired, or a reorganisation made the node drop one of the statements.
     """
     clock = asyncio.get_running_loop().time
-    client = client.persistent_for(timeout_seconds)
+    client = persistent_for(client, timeout_seconds)
     deadline, waiting = clock() + timeout_seconds, list(statements)
     height = _last_registration(await client.checkpoints()) if all_blocks else 0
     was_overdue = False

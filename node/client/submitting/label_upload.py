@@ -13,7 +13,8 @@ from facechain.media.dataset.published_labels import FILE_BYTES_MAX, RecordedFil
 from facechain.media.errors import FileRejected
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError
-from facechain.node.client.base.node_requests import NotANode
+from facechain.node.client.base.failures import Failure, FileChanged, failure_of
+from facechain.node.client.base.node_requests import NotANode, line_of
 
 from .pieces import attach_in_pieces
 from .upload_result import LABELS_HELD, LABELS_NOT_TAKEN, LABELS_REFUSED, UploadResult, UploadState
@@ -22,14 +23,12 @@ if TYPE_CHECKING:
     from facechain.node.client.base.low_level_client import NodeApi
 
 _STATES: Final = {
-    "object-not-available": UploadState.FAILED,
-    "erased": UploadState.NONE_DUE,
-    "withdrawn": UploadState.WITHDRAWN,
-    "no-such-path": UploadState.NOT_TAKEN,
-    "method-not-allowed": UploadState.NOT_TAKEN,
-    "objects-disabled": UploadState.NOT_TAKEN,
+    Failure.MISSING: UploadState.FAILED,
+    Failure.ERASED: UploadState.NONE_DUE,
+    Failure.WITHDRAWN: UploadState.WITHDRAWN,
+    Failure.NOT_TAKEN: UploadState.NOT_TAKEN,
 }
-"""What a node's error codes say about a batch's labels."""
+"""What a node's refusals say about a batch's labels or attachments."""
 
 
 async def send_labels(
@@ -41,23 +40,19 @@ async def send_labels(
     """
     try:
         if await _lacks(client, batch):
-            if (data := await in_thread(_read, folder, recorded)) is None:
-                reason = f"{PUBLISHED_LABELS_FILE} in {folder} is missing or changed"
-                text = f"not uploaded, because {reason}; restore it and submit the folder with --upload-only"
-                return replace(images, labels=text)
-            await _put(client, batch, recorded, data)
+            await _put(client, batch, recorded, await in_thread(_read, folder, recorded))
     except ClientError as error:
-        if (state := state_of(error)) is UploadState.NOT_TAKEN:
+        failure, text = failure_of(error), f"{LABELS_REFUSED}{error.message}"
+        if failure is Failure.NOT_TAKEN:
             advice = "submit the folder with --upload-only to a node that stores images and is newer than release 0.6.0"
-            return replace(images, labels=f"{LABELS_NOT_TAKEN}; {advice}")
-        may_pass = state not in {UploadState.NONE_DUE, UploadState.WITHDRAWN}
-        result = replace(images, labels=f"{LABELS_REFUSED}{error.message}", labels_failed=may_pass)
-        return result if result.is_refusal_lasting else result.after(error)
+            text = f"{LABELS_NOT_TAKEN}; {advice}"
+        may_pass = failure not in {Failure.ERASED, Failure.WITHDRAWN, Failure.NOT_TAKEN, Failure.UNREADABLE}
+        return replace(images, labels=text, labels_failed=may_pass, labels_failure=failure).after(error)
     return replace(images, labels=LABELS_HELD)
 
 
 async def _put(client: NodeApi, batch: bytes, recorded: RecordedFile, data: bytes) -> None:
-    if len(data) > client.upload_size.value:
+    if len(data) > line_of(client).upload_size.value:
         with suppress(
             NotFoundError, NotANode
         ):  # a node up to release 0.8.0, or its proxy, knows only the whole file
@@ -80,7 +75,7 @@ async def labels_at_node(client: NodeApi, batch: bytes) -> UploadState:
 
 def state_of(error: ClientError) -> UploadState:
     """Return what a node's refusal says about a batch's labels or attachments."""
-    return _STATES.get(error.message.partition(":")[0], UploadState.UNKNOWN)
+    return _STATES.get(failure_of(error), UploadState.UNKNOWN)
 
 
 async def _lacks(client: NodeApi, batch: bytes) -> bool:
@@ -93,10 +88,10 @@ async def _lacks(client: NodeApi, batch: bytes) -> bool:
     return False
 
 
-def _read(folder: Path, recorded: RecordedFile) -> bytes | None:
+def _read(folder: Path, recorded: RecordedFile) -> bytes:
     from facechain.node.client.batch.batch_reader import read_produced_file
 
-    try:
-        return recorded.original(read_produced_file(folder, PUBLISHED_LABELS_FILE, FILE_BYTES_MAX + 1))
-    except (ClientError, FileRejected, OSError):
-        return None
+    with suppress(ClientError, FileRejected, OSError):
+        if data := recorded.original(read_produced_file(folder, PUBLISHED_LABELS_FILE, FILE_BYTES_MAX + 1)):
+            return data
+    raise FileChanged(f"{PUBLISHED_LABELS_FILE} in {folder} is missing or changed", advice="restore it")

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from facechain.node.client.base.errors import ClientError
+from facechain.node.client.base.failures import FileChanged
 
 from .attachment_upload import not_uploaded, send_attachments
 from .label_upload import state_of
@@ -61,7 +62,7 @@ def _open(folder: Path, name: str) -> Iterator[IO[bytes]]:
                 with source.open(min(found, key=len)) as file:
                     yield file
                 return
-    raise ClientError(f"{folder / name} is missing", advice="restore it")
+    raise FileChanged(f"{folder / name} is missing", advice="restore it")
 
 
 async def model_at_node(client: NodeApi, batch: bytes, model: PublishedModel) -> UploadState:

@@ -6,26 +6,77 @@ Small files share a request. A larger one travels in pieces, and the node says h
 from __future__ import annotations
 
 import io
-from collections.abc import Awaitable, Callable, Iterable
+import random
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from itertools import accumulate, takewhile
-from typing import IO, TYPE_CHECKING, Final
+from typing import IO, TYPE_CHECKING, Final, TypeVar
 
 from facechain.media.dataset.attachments import PIECE_BYTES, RecordedFile
 from facechain.media.files.file_sources import HEAD_BYTES
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError
-from facechain.node.client.base.node_requests import UPLOAD_BYTES_MIN, NodeRefused, NotANode
+from facechain.node.client.base.failures import FILE_REFUSALS, failure_of
+from facechain.node.client.base.node_requests import (
+    UPLOAD_BYTES_MIN,
+    NodeRefused,
+    NotANode,
+    line_of,
+    retries_of,
+)
 
 if TYPE_CHECKING:
     from facechain.consensus.statement import Statement
     from facechain.node.client.base.low_level_client import NodeApi
 
+FileT = TypeVar("FileT")
+
 RESTARTS_MAX: Final = 2
 """How often a file is begun again because the node has lost its earlier pieces, or found them damaged."""
 
 
-def fitting_count(sizes: Iterable[int], room_bytes: int) -> int:
+async def send_in_requests(
+    client: NodeApi,
+    files: Sequence[FileT],
+    *,
+    size_of: Callable[[FileT], int],
+    put: Callable[[Sequence[FileT]], Awaitable[object]],
+    put_in_pieces: Callable[[FileT], Awaitable[bool]] | None = None,
+    on_refusal: Callable[[FileT, ClientError], object] | None = None,
+) -> None:
+    """Send files in as many requests as the line needs, and repeat a request that did not get through.
+
+    `put` sends some files in one request. `put_in_pieces` sends one that is too large for that, and returns False if
+    the node takes no pieces. With `on_refusal`, a file that the node refuses does not stop the others: the requests are
+    halved until it is alone.
+    """
+    retries, size, rest, most = retries_of(client), line_of(client).upload_size, list(files), len(files)
+    while rest:
+        count = _fitting_count(map(size_of, rest), min(size.value, PIECE_BYTES))
+        if count < len(rest):  # parallel requests of equal size would end together, and leave the line idle
+            count = random.randint((count + 1) // 2, count)  # noqa: S311
+        some, is_in_pieces = rest[: min(count, most) or 1], not count
+        try:
+            is_in_pieces = is_in_pieces and put_in_pieces is not None and await put_in_pieces(some[0])
+            if not is_in_pieces:
+                with size.measuring(sum(map(size_of, some))):
+                    await put(some)
+            most = min(2 * most, len(files))
+        except ClientError as error:
+            if on_refusal is None or failure_of(error) not in FILE_REFUSALS:
+                if is_in_pieces:  # they were repeated already
+                    raise
+                await retries.pause_or_raise(error)
+                continue
+            if len(some) > 1:
+                most = len(some) // 2
+                continue
+            on_refusal(some[0], error)
+        retries.reset()
+        del rest[: len(some)]
+
+
+def _fitting_count(sizes: Iterable[int], room_bytes: int) -> int:
     """Return how many of the first files fit into one request."""
     return sum(1 for _ in takewhile(lambda total: total <= room_bytes, accumulate(sizes)))
 
@@ -41,17 +92,17 @@ async def send_in_pieces(
     advance: Callable[[int], object] = lambda _bytes: None,
 ) -> None:
     """Send a file from `offset` on. `put` sends one piece, and `received` asks the node where to continue."""
-    retries, restarts, furthest = client.retries(), 0, 0
+    retries, size, restarts, furthest = retries_of(client), line_of(client).upload_size, 0, 0
     while offset < size_bytes:
         offset = 0 if offset < HEAD_BYTES else offset
-        piece = await in_thread(_read, stream, offset, min(client.upload_size.value, PIECE_BYTES))
+        piece = await in_thread(_read, stream, offset, min(size.value, PIECE_BYTES))
         try:
-            with client.upload_size.measuring(len(piece)):
+            with size.measuring(len(piece)):
                 await put(offset, piece)
             offset += len(piece)
             retries.reset()
         except ClientError as error:
-            is_lost = isinstance(error, NodeRefused) and error.code in {"object-mismatch", "wrong-offset"}
+            is_lost = error.code in {"object-mismatch", "wrong-offset"}
             if is_lost and offset and restarts < RESTARTS_MAX:
                 restarts += 1
             else:
@@ -87,10 +138,10 @@ async def attach_in_pieces(
 
 
 async def image_in_pieces(client: NodeApi, digest: bytes, data: bytes) -> bool:
-    """Send an image file in pieces. Return False if it must go whole, because it is small or the node is old."""
+    """Send an image file in pieces. Return False if it must go whole, because the node is old."""
     file = RecordedFile(digest=digest, size_bytes=len(data))
     put, received = partial(client.put_object_piece, file), partial(client.received_object_bytes, file)
-    if len(data) <= client.upload_size.value or (offset := await received()) is None:
+    if (offset := await received()) is None:
         return False
     await send_in_pieces(client, io.BytesIO(data), len(data), offset=offset, put=put, received=received)
     return True

@@ -99,7 +99,7 @@ async def _losses(
             answer = await client.get(f"/v1/batches/{part.hex()}/losses", query)
             losses += Fields.of("losses", answer).objects("batches")
         except NotFoundError as error:  # also for a stage, and from a node of release 0.8.0
-            is_pruned |= error.message.startswith("evidence-unavailable")
+            is_pruned |= error.code == "evidence-unavailable"
     return losses, is_pruned
 
 

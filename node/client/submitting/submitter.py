@@ -19,6 +19,7 @@ from facechain.consensus.audit.model_terms import TERMS
 from facechain.media.dataset.title import TITLE_STAGE_NAME
 from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, UnreachableError, UsageError
+from facechain.node.client.base.node_requests import persistent_for
 
 from .batch_terms import has_other_terms, terms_are_fixed
 from .batch_titles import TitleFixedError, check_same_title
@@ -238,7 +239,7 @@ async def submit_batch(
     **options: Unpack[DraftOptions],
 ) -> SubmissionReceipt:
     """Save a batch in the on-disk queue `outbox`, send it to the node, and return its receipt."""
-    client = client.persistent_for(delivery["timeout_seconds"])
+    client = persistent_for(client, delivery["timeout_seconds"])
     return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
         folder, **options
     )
@@ -262,7 +263,7 @@ async def resume_batches(
     pass its public key as `signer`: it then also signs the batches of keys that were rotated to it. `author`
     does the same, and leaves out the batches of all other keys.
     """
-    client = client.persistent_for(delivery["timeout_seconds"])
+    client = persistent_for(client, delivery["timeout_seconds"])
     warn = delivery.get("on_warning", _log.warning)
     with suppress(ClientError):  # the checks below report a node that does not answer
         await reopen_lost(client, outbox)

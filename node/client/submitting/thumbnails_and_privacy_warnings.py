@@ -6,7 +6,7 @@ are already public.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -16,7 +16,7 @@ from facechain.node.client.base.asyncio_bridge import in_thread
 from facechain.node.client.base.errors import ClientError, NotFoundError, RefusedError
 
 from .file_upload import read_again, removed_files
-from .pieces import fitting_count
+from .pieces import send_in_requests
 from .upload_result import NOT_PUBLISHED, UploadResult
 
 if TYPE_CHECKING:
@@ -118,17 +118,13 @@ async def send_references(
 
 
 async def _put_references(client: NodeApi, key: LedgerKey, items: list[tuple[bytes, bytes]]) -> int:
-    held, retries = 0, client.retries()
-    while items:
-        some = items[: fitting_count((len(data) for _, data in items), client.upload_size.value) or 1]
-        try:
-            with client.upload_size.measuring(sum(len(data) for _, data in some)):
-                held += await client.put_references(key, dict(some))
-        except ClientError as error:
-            await retries.pause_or_raise(error)
-        else:
-            retries.reset()
-            items = items[len(some) :]
+    held = 0
+
+    async def put(some: Sequence[tuple[bytes, bytes]]) -> None:
+        nonlocal held
+        held += await client.put_references(key, dict(some))
+
+    await send_in_requests(client, items, size_of=lambda item: len(item[1]), put=put)
     return held
 
 

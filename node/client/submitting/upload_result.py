@@ -12,7 +12,8 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final, Self
 
-from facechain.node.client.base.errors import ClientError, UnreachableError
+from facechain.node.client.base.errors import CheckFailedError, ClientError, RefusedError, UnreachableError
+from facechain.node.client.base.failures import LASTING_REFUSALS, LINE_FAILURES, Failure, failure_of
 
 KEPT_BACK: Final = "not asked for"
 """The reason in a receipt for files that the user chose not to upload."""
@@ -27,9 +28,22 @@ LABELS_ERASED: Final = "not uploaded, because an image of the batch was erased"
 LABELS_NOT_TAKEN: Final = "not uploaded, because this node takes no labels"
 LABELS_REFUSED: Final = "not uploaded: "
 """Precedes the node's own message."""
-_LASTING_REFUSAL: Final = re.compile(
-    rf"^{LABELS_REFUSED}oversized:|with status (?!408)[34]\d\d by a server that is not a facechain node"
-)
+_OLD_SENTENCES: Final = {
+    f"^{LABELS_NOT_TAKEN}|{TAKES_NO_ATTACHMENTS}$": Failure.NOT_TAKEN,
+    f"^{LABELS_REFUSED}oversized:": Failure.TOO_LARGE,
+    r"with status (?!408)[34]\d\d by a server that is not a facechain node": Failure.BLOCKED,
+    "is missing or changed": Failure.UNREADABLE,
+}
+"""The failures that the receipts of releases up to 0.9.0 state only in a sentence."""
+_NOT_DUE: Final = frozenset({Failure.NOT_TAKEN, Failure.ERASED, Failure.WITHDRAWN})
+"""The failures that do not fail a command, because this node is not meant to have the files."""
+_ERRORS: Final = {
+    Failure.REFUSED: RefusedError,
+    Failure.FILE_REFUSED: RefusedError,
+    Failure.TOO_LARGE: RefusedError,
+    Failure.UNREADABLE: CheckFailedError,
+}
+"""The error with which a command ends after each failure. For the others, it is `UnreachableError`."""
 
 
 class UploadState(Enum):
@@ -80,38 +94,63 @@ class UploadResult:
     attachments_failed: bool = False
     """Whether another upload of those may succeed."""
     transfer_error: str | None = None
-    """Why files did not get through to the node. None if they did, even if the node then refused them."""
+    """Why files that the node should have were not uploaded. None if there are none, or if it only refused single images."""
     transfer_advice: str | None = None
+    transfer_failure: Failure | None = None
+    """The kind of failure behind `transfer_error`, such as `unavailable` or `unreadable`."""
+    labels_failure: Failure | None = None
+    """The kind of failure behind `labels`, if their upload was tried and failed."""
+    attachments_failure: Failure | None = None
+    """The same for `attachments`."""
 
     def after(self, error: ClientError | None) -> Self:
-        """Return this result with the error that ended an upload, if that is its first failed transfer."""
-        if error is None or self.transfer_error is not None or not _is_failed_transfer(error):
+        """Return this result with an error that kept files from the node. The first counts, unless the line then fails."""
+        if error is None or (failure := failure_of(error)) in _NOT_DUE:
             return self
-        return replace(self, transfer_error=error.message, transfer_advice=error.advice)
+        if self.transfer_error is not None and (self.is_line_down or failure not in LINE_FAILURES):
+            return self
+        return replace(
+            self, transfer_error=error.message, transfer_advice=error.advice, transfer_failure=failure
+        )
 
-    def failure(self) -> UnreachableError | None:
-        """Return the error with which a command ends after a failed transfer."""
+    def failure(self) -> ClientError | None:
+        """Return the error with which a command ends after a failed upload."""
         if self.transfer_error is None:
             return None
-        return UnreachableError(f"the upload failed: {self.transfer_error}", advice=self.transfer_advice)
+        kind = _ERRORS.get(self.transfer_failure or Failure.UNAVAILABLE, UnreachableError)
+        return kind(f"the upload failed: {self.transfer_error}", advice=self.transfer_advice)
 
     @classmethod
     def from_json(cls, objects: Mapping[str, Any]) -> Self:
         """Read the `objects` of a receipt of any release."""
-        return cls(**{name: objects[name] for name in cls.__dataclass_fields__ if name in objects})
+        values = {name: objects[name] for name in cls.__dataclass_fields__ if name in objects}
+        known = {failure.value: failure for failure in Failure}
+        for name in ("transfer", "labels", "attachments"):
+            text = values.get(name) or ""
+            stated = (failure for pattern, failure in _OLD_SENTENCES.items() if re.search(pattern, text))
+            values[f"{name}_failure"] = known.get(values.get(f"{name}_failure", "")) or next(stated, None)
+        return cls(**values)
 
     def to_json(self) -> dict[str, Any]:
         """Return the receipt's `objects`, which has `sent` and every other field that is set."""
         content: dict[str, Any] = {"sent": self.sent}
         for name, field in self.__dataclass_fields__.items():
             if (value := getattr(self, name)) != field.default:
-                content[name] = value
+                content[name] = value.value if isinstance(value, Failure) else value
         return content
 
     @property
     def is_begun(self) -> bool:
         """Whether an upload was tried or deliberately left out."""
-        return replace(self, attachments=None, attachments_failed=False) != UploadResult()
+        return (
+            replace(self, attachments=None, attachments_failed=False, attachments_failure=None)
+            != UploadResult()
+        )
+
+    @property
+    def is_line_down(self) -> bool:
+        """Whether the node could not be reached any more, so that further files need not be tried."""
+        return self.transfer_failure in LINE_FAILURES
 
     @property
     def files_state(self) -> UploadState:
@@ -137,11 +176,11 @@ class UploadResult:
             return UploadState.HELD
         if self.labels.startswith(LABELS_ERASED):
             return UploadState.NONE_DUE
-        if self.labels.startswith(LABELS_REFUSED):  # only the node can tell whether they are still needed
-            return UploadState.UNKNOWN
-        if self.labels.startswith(LABELS_NOT_TAKEN):
+        if self.labels_failure is Failure.NOT_TAKEN:
             return UploadState.NOT_TAKEN
-        return UploadState.UNREADABLE
+        if self.labels_failure is Failure.UNREADABLE:
+            return UploadState.UNREADABLE
+        return UploadState.UNKNOWN  # only the node can tell whether they are still needed
 
     @property
     def lacks_attachments(self) -> bool:
@@ -151,13 +190,12 @@ class UploadResult:
     @property
     def is_refusal_lasting(self) -> bool:
         """Whether a limit of size or a proxy's rule refused the labels, which waiting does not cure."""
-        return _LASTING_REFUSAL.search(self.labels or "") is not None
+        return self.labels_failure in LASTING_REFUSALS
 
     @property
     def are_attachments_refused(self) -> bool:
         """Whether the node, a limit of size or a proxy's rule refused the attachments, which waiting does not cure."""
-        reason = self.attachments or ""
-        return reason.endswith(TAKES_NO_ATTACHMENTS) or _LASTING_REFUSAL.search(reason) is not None
+        return self.attachments_failure in {Failure.NOT_TAKEN, *LASTING_REFUSALS}
 
     @property
     def needs_retry(self) -> bool:
@@ -165,10 +203,3 @@ class UploadResult:
         if self.transfer_error is not None:
             return True
         return self.attachments_failed or UploadState.FAILED in {self.files_state, self.labels_state}
-
-
-def _is_failed_transfer(error: ClientError) -> bool:
-    code = error.message.partition(":")[0]
-    if isinstance(error, UnreachableError):
-        return code != "storage-unavailable"  # the node got the file, and has no place for it
-    return code in {"request-timeout", "internal", "wrong-offset"}

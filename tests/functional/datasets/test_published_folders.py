@@ -249,7 +249,7 @@ def test_signed_but_invalid_list_gives_no_folder_and_no_zip(capsys, monkeypatch,
         dishonest.setattr(published_folder, "encode_list", lambda files: encode(files).replace(old, new))
         dishonest.setattr("facechain.media.dataset.file_list.why_unsafe", lambda _: None)
         dishonest.setattr(stored_list, "_OVERVIEWS", SizedCache(0))
-        receipt = publish(capsys, FACES | {"README.md": b"text"})
+        receipt = publish(capsys, FACES | {"README.md": b"text"}, code=2 if b".." in new else 0)
     assert "nothing is fetched" in said(capsys, "fetch", receipt["link"], "--out", "deep/theirs", code=2)
     assert not Path("deep").exists()
     assert zip_refusal(receipt) == "bad-file-list"

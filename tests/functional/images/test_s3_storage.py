@@ -16,7 +16,7 @@ from facechain.media.anonymization import ALIGNED, anonymize_files
 from facechain.media.files.s3_folders import S3Client
 from facechain.node.api import s3_monitor
 from facechain.node.api.base.c2pa_manifest_index import ManifestIndex, manifest_of
-from facechain.node.client import AsyncNodeClient
+from facechain.node.client import AsyncNodeClient, UploadResult
 from facechain.node.image_store.s3_bucket import StorageUnavailable
 from facechain.node.image_store.s3_files import BucketFiles
 from facechain.node.image_store.uploaded import UploadedFiles
@@ -260,6 +260,7 @@ async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url
         ]
         failed = (await client.submit([THREE.data], key=SUBMITTER)).objects
         assert (failed["failed"], "storage-unavailable" in failed["skipped"]) == (1, True)
+        assert UploadResult.from_json(failed).failure().exit_code == 4
 
         server.is_down = False
         await node.until(lambda: node.node.peering.images.uploaded.remote.bucket.is_available)

@@ -46,8 +46,8 @@ def other_branch(monkeypatch, tmp_path):
         yield turn
 
 
-def resumed(capsys):
-    return output(capsys, "submit", "--resume")["receipts"]
+def resumed(capsys, code=0):
+    return output(capsys, "submit", "--resume", code=code)["receipts"]
 
 
 def stored(objects):
@@ -70,7 +70,7 @@ def test_lost_and_damaged_files_are_uploaded_again(folder, tmp_path, capsys, aga
 def test_lost_files_whose_folder_is_gone_are_reported(folder, tmp_path, capsys):
     stored(tmp_path / "objects")[0].unlink()
     shutil.rmtree(folder)
-    assert resumed(capsys)[0]["objects"]["failed"] == 1
+    assert resumed(capsys, code=2)[0]["objects"]["failed"] == 1
 
 
 def test_only_the_batch_that_left_the_chain_is_resumed(folder, other_branch, tmp_path, capsys):
@@ -219,6 +219,6 @@ def test_a_resumed_upload_leaves_out_what_was_erased_from_elsewhere(
     monkeypatch.setattr(NodeApi, "put_references" if options else "put_objects", record)
     if situation == "rate-limited":
         monkeypatch.setattr(NodeApi, "find", refuse)
-    resumed(capsys)
+    resumed(capsys, code=5 if situation == "rate-limited" else 0)
     others = [] if situation == "rate-limited" else [make_picture(1), make_picture(2)]
     assert set(sent) == {item.file_hash if options else item.data for item in others}

@@ -175,7 +175,7 @@ def test_what_a_program_left_is_resumed_by_the_command(
         code,
         "its key is not known; the batch is kept in the outbox; name the key with --key" in err,
     ) == (3, True)
-    (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
+    (receipt,) = output(capsys, "submit", "--resume", "--key", "sam", code=2)["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
     assert "submit the same list again" in receipt["objects"]["skipped"]
 

@@ -312,4 +312,4 @@ async def _search_parts(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
 
 
 def _is_unknown_route(error: NotFoundError) -> bool:
-    return error.message.startswith("no-such-path")
+    return error.code == "no-such-path"
